@@ -58,8 +58,9 @@ if(SPILO_BUILD_PROGRAMS OR SPILO_BUILD_TESTS)
   include(CPrograms)
 endif()
 
-# The root of all headers that are not installed, as in #include "os/spawn.hpp".
-set(spilo_private_headers ${CMAKE_CURRENT_SOURCE_DIR}/libspilo/src)
+# The roots of all headers that are not installed, as in #include "os/spawn.hpp" and "etcd/src/etcd_store.hpp". Only this project's own targets
+# get them.
+include_directories(libspilo/src backends)
 
 add_subdirectory(libspilo)
 add_subdirectory(backends)

@@ -5,9 +5,6 @@ function(spilo_backend name folder)
   add_library(spilo_${name} ${sources})
   add_library(spilo::${name} ALIAS spilo_${name})
   set_target_properties(spilo_${name} PROPERTIES EXPORT_NAME ${name} VERSION ${PROJECT_VERSION} SOVERSION 0 DEFINE_SYMBOL "")
-  target_include_directories(spilo_${name} PUBLIC
-    $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/${folder}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
-  target_include_directories(spilo_${name} PRIVATE ${spilo_private_headers})
   spilo_link(spilo_${name} PUBLIC spilo_runtime ${ARG_PUBLIC} PRIVATE ${ARG_PRIVATE})
   spilo_precompiled(spilo_${name} product)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
@@ -29,7 +26,6 @@ function(spilo_store name)
   cmake_parse_arguments(ARG "" "" "SECTIONS;PUBLIC;PRIVATE" ${ARGN})
   spilo_backend(${name} ${name} PUBLIC ${ARG_PUBLIC} PRIVATE ${ARG_PRIVATE})
   target_sources(spilo_${name} PRIVATE ${name}/open.cpp)
-  set_source_files_properties(${name}/open.cpp PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_CURRENT_SOURCE_DIR}/open_store/include)
   spilo_keep_linked(${name} spilo_store_${name})
   set_property(GLOBAL APPEND PROPERTY SPILO_STORES ${name})
   set_property(GLOBAL APPEND PROPERTY SPILO_SECTIONS ${name} ${ARG_SECTIONS})
@@ -45,24 +41,19 @@ spilo_store(kubernetes PUBLIC spilo_net PRIVATE spilo_config)
 
 # The adapter for all plug-ins.
 spilo_backend(plugin plugin PRIVATE spilo_config)
-target_include_directories(spilo_plugin PRIVATE open_store/include)
 spilo_keep_linked(plugin spilo_store_plugins)
 
 # This library is not an adapter. It opens the store that the configuration selects, if the program has linked that store.
 spilo_backend(stores open_store PUBLIC spilo_config)
-# The same with strong references to all stores, so that a link line needs no -u option.
+# The same with all stores.
 get_property(stores GLOBAL PROPERTY SPILO_STORES)
 list(TRANSFORM stores PREPEND spilo_ OUTPUT_VARIABLE adapters)
-spilo_backend(open_store open_store PUBLIC spilo_config ${adapters})
-# A link line that was written for an earlier release lacks spilo_plugin, so this library has its objects.
-target_sources(spilo_open_store PRIVATE $<TARGET_OBJECTS:spilo_plugin>)
-add_dependencies(spilo_open_store spilo_plugin)
+spilo_component_group(open_store spilo_stores ${adapters} spilo_plugin)
 # Passes the list of all stores to the C++ code, as a macro.
 list(TRANSFORM stores REPLACE "(.+)" "SPILO_STORE(\\1)" OUTPUT_VARIABLE list)
 list(JOIN list "" list)
 target_compile_definitions(spilo_config PRIVATE "SPILO_STORES=${list}")
 target_compile_definitions(spilo_stores PRIVATE "SPILO_STORES=${list}")
-target_compile_definitions(spilo_open_store PRIVATE "SPILO_STORES=${list}" SPILO_NEEDS_ALL_STORES)
 # Passes the names of all stores' sections to the C++ code. If a setting is in the wrong place, the error message can then name the right section.
 get_property(sections GLOBAL PROPERTY SPILO_SECTIONS)
 list(TRANSFORM sections REPLACE "(.+)" "SPILO_SECTION(\\1)" OUTPUT_VARIABLE list)
@@ -80,6 +71,5 @@ endif()
 # The checks of `spiloctl check-store`. Only spiloctl links them.
 file(GLOB sources CONFIGURE_DEPENDS check/*.cpp)
 add_library(spilo_store_check STATIC EXCLUDE_FROM_ALL ${sources} $<TARGET_OBJECTS:spilo_conformance>)
-target_include_directories(spilo_store_check PRIVATE ${spilo_private_headers})
 spilo_link(spilo_store_check PUBLIC spilo_open_store)
 spilo_precompiled(spilo_store_check product)

@@ -7,9 +7,9 @@
 #include <set>
 
 #include "cli/yaml_text.hpp"
+#include "model/codec.hpp"
 #include "model/fitness.hpp"
 #include "model/verification.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -5,8 +5,8 @@
 #include <string>
 
 #include "cli/render.hpp"
+#include "model/cluster_view.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/cluster_view.hpp"
 
 namespace spilo::cli {
 

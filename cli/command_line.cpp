@@ -10,7 +10,7 @@
 #include <memory>
 
 #include "cli/commands/commands.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 #include "spilo/version.hpp"
 
 namespace spilo::cli {

@@ -7,7 +7,7 @@
 #include <cstring>
 #include <exception>
 
-#include "spilo/core/assert.hpp"
+#include "core/assert.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -6,7 +6,7 @@
 #include <ctime>
 #include <string>
 
-#include "spilo/model/civil_time.hpp"
+#include "model/civil_time.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -2,7 +2,7 @@
 
 #include <map>
 
-#include "spilo/config/yaml.hpp"
+#include "config/yaml.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -3,6 +3,7 @@
 include(CMakePackageConfigHelpers)
 
 get_property(components GLOBAL PROPERTY SPILO_COMPONENTS)
+get_property(groups GLOBAL PROPERTY SPILO_COMPONENT_GROUPS)
 get_property(spilo_stores GLOBAL PROPERTY SPILO_STORES)
 
 # Programs and shared libraries find our libraries by relative paths, so the installed tree can be moved.
@@ -45,9 +46,13 @@ function(spilo_collect target)
     return()
   endif()
   set(externals "")
-  get_target_property(links ${target} LINK_LIBRARIES)
+  if(target IN_LIST groups)
+    get_target_property(links ${target} INTERFACE_LINK_LIBRARIES)
+  else()
+    get_target_property(links ${target} LINK_LIBRARIES)
+  endif()
   foreach(link IN LISTS links)
-    if(link IN_LIST components)
+    if(link IN_LIST components OR link IN_LIST groups)
       spilo_collect(${link})
       get_property(theirs GLOBAL PROPERTY SPILO_EXTERNALS_${link})
       list(APPEND externals ${theirs})
@@ -62,7 +67,7 @@ endfunction()
 
 set(spilo_component_table "")
 set(spilo_component_names "")
-foreach(component IN LISTS components)
+foreach(component IN LISTS components groups)
   spilo_collect(${component})
   get_property(externals GLOBAL PROPERTY SPILO_EXTERNALS_${component})
   string(REGEX REPLACE "^spilo_" "" name ${component})
@@ -99,19 +104,17 @@ if(SPILO_BUILD_PROGRAMS)
   add_dependencies(installed spiloctl spilod spilo_appliance spilo_backup spilo_router spilo_rollout spilo_setup)
 endif()
 
-install(TARGETS ${components} EXPORT spilo-targets
+install(TARGETS ${components} ${groups} EXPORT spilo-targets
         ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR}
         LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT programs NAMELINK_COMPONENT library)
 install(TARGETS spilo_c EXPORT spilo-targets LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT shared NAMELINK_COMPONENT library)
 install(DIRECTORY libspilo/include/spilo DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
-file(GLOB backend_headers ${CMAKE_CURRENT_SOURCE_DIR}/backends/*/include/spilo)
-install(DIRECTORY ${backend_headers} DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 set(spilo_cmake_dir ${CMAKE_INSTALL_LIBDIR}/cmake/spilo)
 install(EXPORT spilo-targets NAMESPACE spilo:: DESTINATION ${spilo_cmake_dir})
 set(spilo_guard_program ${CMAKE_INSTALL_LIBEXECDIR}/spilo/spilo-guard)
 configure_package_config_file(cmake/spilo-config.cmake.in ${CMAKE_CURRENT_BINARY_DIR}/spilo-config.cmake
                               INSTALL_DESTINATION ${spilo_cmake_dir} PATH_VARS spilo_guard_program)
-# A release keeps the names of earlier releases, so it also serves a project that asks for one of them.
+# The documented programs of earlier releases keep working, so a release also serves a project that asks for one of them.
 write_basic_package_version_file(${CMAKE_CURRENT_BINARY_DIR}/spilo-config-version.cmake
                                  COMPATIBILITY SameMajorVersion)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/spilo-config.cmake
@@ -121,7 +124,7 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/spilo-config.cmake
 
 # In the linker's arguments, a static library must stand before the libraries that it uses.
 get_property(spilo_link_order GLOBAL PROPERTY SPILO_LINK_ORDER)
-list(REMOVE_ITEM spilo_link_order spilo_node spilo_open_store)  # spilo_member and spilo_stores have the same code
+list(REMOVE_ITEM spilo_link_order ${groups})
 set(spilo_pc_libs "")
 foreach(component IN LISTS spilo_link_order)
   string(PREPEND spilo_pc_libs "-l${component} ")

@@ -17,10 +17,19 @@ function(spilo_component name)
   target_include_directories(spilo_${name} PUBLIC
     $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   list(TRANSFORM ARG_FOLDERS PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/src/)
-  target_include_directories(spilo_${name} PRIVATE ${ARG_FOLDERS} ${spilo_private_headers})
+  target_include_directories(spilo_${name} PRIVATE ${ARG_FOLDERS})
   spilo_link(spilo_${name} PUBLIC ${ARG_PUBLIC} PRIVATE ${ARG_PRIVATE})
   spilo_precompiled(spilo_${name} product)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
+endfunction()
+
+# Adds a component without code of its own, which links the given libraries.
+function(spilo_component_group name)
+  add_library(spilo_${name} INTERFACE)
+  add_library(spilo::${name} ALIAS spilo_${name})
+  set_target_properties(spilo_${name} PROPERTIES EXPORT_NAME ${name})
+  target_link_libraries(spilo_${name} INTERFACE ${ARGN})
+  set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENT_GROUPS spilo_${name})
 endfunction()
 
 # The places where a program looks for store plug-ins.
@@ -56,20 +65,15 @@ spilo_component(member FOLDERS node status_page PUBLIC spilo_config spilo_runtim
 include(Embed)
 file(GLOB web_files CONFIGURE_DEPENDS src/status_page/web/*.html src/status_page/web/*.css src/status_page/web/*.js src/status_page/web/*.svg)
 spilo_embed(spilo_member web_files.hpp spilo::page::web_file ${web_files})
-# The same with all stores.
-spilo_component(node PUBLIC spilo_config spilo_runtime PRIVATE spilo_open_store spilo_pg spilo_guard spilo_rest spilo_net)
-target_sources(spilo_node PRIVATE $<TARGET_OBJECTS:spilo_member>)
-set_target_properties(spilo_node PROPERTIES LINKER_LANGUAGE CXX)
-add_dependencies(spilo_node spilo_member)
+spilo_component_group(node spilo_member spilo_open_store)
 spilo_component(front FILES ${front_files} PUBLIC spilo_stores)
 spilo_component(agent FILES front/agent.cpp PRIVATE spilo_front spilo_member)
 spilo_component(election FILES front/leader_election.cpp PRIVATE spilo_front)
 foreach(target IN ITEMS spilo_member spilo_agent)
   target_compile_definitions(${target} PRIVATE SPILO_BUILDS_LIBRARY)  # see guard/place.hpp
 endforeach()
-# spilo_control, an operator's commands. Its headers are not installed: spiloctl and spilo_client use them.
+# spilo_control, an operator's commands. spiloctl and spilo_client use it.
 spilo_component(control FOLDERS control PUBLIC spilo_config spilo_net PRIVATE spilo_stores)
-target_include_directories(spilo_control PUBLIC $<BUILD_INTERFACE:${spilo_private_headers}>)
 file(GLOB client_files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/src src/front/client*.cpp)
 spilo_component(client FILES ${client_files} front/cancel_switch.cpp front/subscription.cpp front/watch_group.cpp PRIVATE spilo_control spilo_front)
 
@@ -81,7 +85,6 @@ add_library(spilo::c ALIAS spilo_c)
 set_target_properties(spilo_c PROPERTIES EXPORT_NAME c OUTPUT_NAME spilo SOVERSION 1 VERSION 1.${PROJECT_VERSION} LINK_DEPENDS ${exports})
 target_include_directories(spilo_c PUBLIC
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
-target_include_directories(spilo_c PRIVATE ${spilo_private_headers})
 target_compile_definitions(spilo_c PRIVATE SPILO_BUILDS_LIBRARY)
 spilo_link(spilo_c PRIVATE spilo_client spilo_agent spilo_election spilo_front spilo_open_store)
 # nodelete: a callback that has closed its own handle may still run when the program unloads the library.
@@ -91,7 +94,7 @@ target_link_options(spilo_c PRIVATE LINKER:--version-script=${exports} LINKER:-z
 # built with sanitizers, because their runtime allocates memory.
 add_executable(spilo_guard_program src/guard_program/guard_main.cpp src/guard/end_server.cpp)
 set_target_properties(spilo_guard_program PROPERTIES OUTPUT_NAME spilo-guard POSITION_INDEPENDENT_CODE OFF)
-target_include_directories(spilo_guard_program PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include ${spilo_private_headers})
+target_include_directories(spilo_guard_program PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
 target_link_libraries(spilo_guard_program PRIVATE $<BUILD_INTERFACE:spilo_warnings>)
 target_compile_options(spilo_guard_program PRIVATE -Os -fno-exceptions -fno-rtti -fno-asynchronous-unwind-tables
   -ffunction-sections -fdata-sections)

@@ -3,8 +3,8 @@
 #include <variant>
 
 #include "../open_store/src/opening.hpp"
-#include "spilo/consul/consul_store.hpp"
-#include "spilo/consul/service_registration.hpp"
+#include "consul/src/consul_store.hpp"
+#include "consul/src/service_registration.hpp"
 #include "spilo/open_store.hpp"
 #include "src/consul_feed.hpp"
 

@@ -3,7 +3,7 @@
 #include <variant>
 
 #include "../open_store/src/opening.hpp"
-#include "spilo/etcd/etcd_store.hpp"
+#include "etcd/src/etcd_store.hpp"
 #include "spilo/open_store.hpp"
 #include "src/etcd_feed.hpp"
 

@@ -5,7 +5,7 @@
 
 #include "config/store_settings.hpp"
 #include "core/comma_list.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 namespace spilo::config::etcd {
 namespace {

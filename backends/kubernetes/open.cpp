@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "config/readers.hpp"
+#include "kubernetes/src/kubernetes_store.hpp"
 #include "names.hpp"
-#include "spilo/kubernetes/kubernetes_store.hpp"
 #include "spilo/open_store.hpp"
 
 namespace spilo::kubernetes {

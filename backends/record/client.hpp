@@ -19,8 +19,8 @@
 #include <vector>
 
 #include "expiry.hpp"
+#include "net/server_choice.hpp"
 #include "passive_view.hpp"
-#include "spilo/net/server_choice.hpp"
 #include "spilo/ports/dcs.hpp"
 #include "turn.hpp"
 

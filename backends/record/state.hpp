@@ -8,7 +8,7 @@
 #include <string_view>
 #include <utility>
 
-#include "spilo/core/base64.hpp"
+#include "core/base64.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/core/time.hpp"
 #include "spilo/core/version.hpp"

@@ -5,8 +5,8 @@
 #include <cstdint>
 #include <list>
 
-#include "spilo/runtime/signal.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/signal.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::record {
 

@@ -10,7 +10,7 @@
 #include <variant>
 
 #include "spilo/open_store.hpp"
-#include "spilo/sqlite/sqlite_store.hpp"
+#include "sqlite/src/sqlite_store.hpp"
 
 namespace spilo::sqlite {
 namespace {

@@ -7,7 +7,7 @@
 #include <filesystem>
 
 #include "config/store_settings.hpp"
-#include "spilo/runtime/file_system.hpp"
+#include "runtime/file_system.hpp"
 
 namespace spilo::config::sqlite {
 namespace {

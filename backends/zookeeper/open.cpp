@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "spilo/open_store.hpp"
-#include "spilo/zookeeper/zookeeper_store.hpp"
 #include "src/zk_feed.hpp"
+#include "zookeeper/src/zookeeper_store.hpp"
 
 namespace spilo::zookeeper {
 namespace {

@@ -8,7 +8,7 @@
 #include "cli/app.hpp"
 #include "cli/render.hpp"
 #include "control/base/cluster.hpp"
-#include "spilo/model/cluster_view.hpp"
+#include "model/cluster_view.hpp"
 
 namespace spilo::cli {
 

@@ -5,10 +5,10 @@
 #include "cli/edit_file.hpp"
 #include "cli/interrupt.hpp"
 #include "cli/yaml_text.hpp"
+#include "config/edit.hpp"
+#include "config/yaml.hpp"
 #include "control/administer/patch_config.hpp"
 #include "control/base/cluster.hpp"
-#include "spilo/config/edit.hpp"
-#include "spilo/config/yaml.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -7,7 +7,7 @@
 #include "control/handover/fit_candidate.hpp"
 #include "control/handover/handover.hpp"
 #include "control/handover/handover_checks.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -118,7 +118,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   choose_candidate(app, cluster, options, picture.view, request);
   if (is_switchover) choose_time(app, options, picture.view, request);
   ask_consent(app, cluster, options, picture.view, request);
-  // Without a leader, the candidate may lack any number of commits. Patroni and older agents ignore `led_by`.
+  // Without a leader, the candidate may lack any number of commits. Patroni ignores `led_by`.
   if (!is_switchover && !options.force && holder(cluster.load().view) != holder(picture.view))
     throw Stop(app.refused(),
                "The leader has changed or was lost while the question was open. Nothing was "

@@ -8,8 +8,8 @@
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 #include "control/base/cluster.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/pg/connection.hpp"
+#include "model/codec.hpp"
+#include "pg/base/connection.hpp"
 
 namespace spilo::cli {
 namespace {

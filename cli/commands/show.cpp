@@ -11,8 +11,8 @@
 #include "control/base/member_word.hpp"
 #include "control/inspect/overview.hpp"
 #include "control/inspect/versions.hpp"
-#include "spilo/ha/machine.hpp"
-#include "spilo/model/codec.hpp"
+#include "ha/machine.hpp"
+#include "model/codec.hpp"
 #include "spilo/version.hpp"
 
 namespace spilo::cli {

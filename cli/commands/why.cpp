@@ -10,7 +10,7 @@
 #include "control/base/cluster.hpp"
 #include "control/inspect/overview.hpp"
 #include "control/inspect/why.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::cli {
 namespace {

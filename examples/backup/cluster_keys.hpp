@@ -2,7 +2,7 @@
 #pragma once
 
 #include "backup/node_backups.hpp"
-#include "spilo/model/cluster_view.hpp"
+#include "model/cluster_view.hpp"
 
 namespace appliance {
 

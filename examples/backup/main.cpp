@@ -16,7 +16,7 @@
 #include "common/backup/wal.hpp"
 #include "common/library/config.hpp"
 #include "os/host_programs.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 #include "spilo/version.hpp"
 
 namespace {

@@ -18,6 +18,7 @@
 #include "common/library/server.hpp"
 #include "common/system/lookup.hpp"
 #include "common/system/resources.hpp"
+#include "config/node_options.hpp"
 #include "os/host_programs.hpp"
 
 namespace appliance {
@@ -75,7 +76,7 @@ class SectionReader {
     out.ca_file = text("cacert");
     auto place = text("repository");
     while (place.ends_with('/')) place.pop_back();
-    const auto directory = config_.identity.scope.str() + text("suffix");
+    const auto directory = config_.node->identity.scope.str() + text("suffix");
 
     if (place.starts_with('/') && place.find("://") == place.npos) {
       out.path = fmt::format("/{}/{}", without_slashes(place), directory);
@@ -123,7 +124,7 @@ Environment agent_login(const spilo::pg::PgOptions& options) {
 }
 
 Server server_of(const Config& config, const std::string& file) {
-  const auto& options = config.postgresql;
+  const auto& options = config.node->postgresql;
   Server out;
   out.scope = options.scope.str();
   out.name = options.name.str();

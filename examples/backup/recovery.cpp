@@ -23,8 +23,9 @@
 #include "common/library/server.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
+#include "config/node_options.hpp"
 #include "os/file_descriptor.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 
 namespace appliance {
 namespace {
@@ -186,7 +187,7 @@ Recovery::Recovery(const NodeBackups& node,
   if (!plan_.broken.empty() && use_ == Use::test)
     throw std::runtime_error(plan_.broken + "; make a full backup");
   if (!plan_.broken.empty()) fmt::print(stderr, "warning: {}\n", plan_.broken);
-  bin_dir_ = binaries_for(node.config.postgresql, plan_.route.backup.version);
+  bin_dir_ = binaries_for(node.config.node->postgresql, plan_.route.backup.version);
 }
 
 // After a wrong mount, the repository can be an old copy. An operator may want exactly that one.
@@ -207,7 +208,7 @@ Recovery::~Recovery() {
 }
 
 std::string Recovery::program(const std::string& name) const {
-  const auto& names = node_.config.postgresql.bin_name;
+  const auto& names = node_.config.node->postgresql.bin_name;
   const auto named = names.find(name);
   return fs::path(bin_dir_) / (named == names.end() ? name : named->second);
 }
@@ -318,20 +319,20 @@ void Recovery::prepare_server() {
   // The first values apply if the node keeps its configuration outside of the data directory.
   const auto control = spilo::pg::read_control_file(data_dir());
   if (!control) throw std::runtime_error(control.error().detail());
-  write_or_throw(
-      directory_ + "/recovery.conf",
-      fmt::format(
-          "max_connections = {}\nmax_prepared_transactions = {}\n"
-          "max_locks_per_transaction = {}\nwal_log_hints = {}\n"
-          "track_commit_timestamp = {}\n{}",
-          control->max_connections,
-          control->max_prepared_xacts,
-          control->max_locks_per_xact,
-          control->wal_log_hints,
-          !spilo::pg::names_in(data_dir() + "/pg_commit_ts").empty(),
-          spilo::pg::conf_line(
-              "include_if_exists",
-              fmt::format("{}/{}.conf", data_dir(), node_.config.postgresql.config_base_name))));
+  write_or_throw(directory_ + "/recovery.conf",
+                 fmt::format("max_connections = {}\nmax_prepared_transactions = {}\n"
+                             "max_locks_per_transaction = {}\nwal_log_hints = {}\n"
+                             "track_commit_timestamp = {}\n{}",
+                             control->max_connections,
+                             control->max_prepared_xacts,
+                             control->max_locks_per_xact,
+                             control->wal_log_hints,
+                             !spilo::pg::names_in(data_dir() + "/pg_commit_ts").empty(),
+                             spilo::pg::conf_line(
+                                 "include_if_exists",
+                                 fmt::format("{}/{}.conf",
+                                             data_dir(),
+                                             node_.config.node->postgresql.config_base_name))));
   write_or_throw(directory_ + "/recovery.hba", "local all all trust\n");
   write_or_throw(directory_ + "/recovery.ident", "");
 }

@@ -20,8 +20,9 @@
 #include "common/library/config.hpp"
 #include "common/library/files.hpp"
 #include "common/system/files.hpp"
+#include "config/node_options.hpp"
+#include "config/yaml.hpp"
 #include "os/file_descriptor.hpp"
-#include "spilo/config/yaml.hpp"
 
 namespace appliance {
 namespace {
@@ -62,7 +63,7 @@ void check_request(const NodeBackups& node, const SecondCluster& second) {
   if ((path + "/").starts_with(fs::weakly_canonical(node.plan.server.data_dir).string() + "/"))
     throw std::runtime_error(path + ": choose a directory outside of the node's data_dir");
 
-  if (second.port == node.config.postgresql.port)
+  if (second.port == node.config.node->postgresql.port)
     throw std::runtime_error("the node itself needs this port; choose another one with --port");
   unused_port(second.port);
 }
@@ -185,7 +186,7 @@ postgresql:
                  .value()
                  .value;
 
-  const auto& options = node.config.postgresql;
+  const auto& options = node.config.node->postgresql;
   const auto copy = [&](const std::string& key, const std::string& value) {
     if (!value.empty()) spilo::config::set_path(out, "postgresql." + key, value);
   };

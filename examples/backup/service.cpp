@@ -18,6 +18,7 @@
 #include "common/backup/backup_keeper.hpp"
 #include "common/system/files.hpp"
 #include "common/system/log.hpp"
+#include "config/node_options.hpp"
 
 namespace appliance {
 namespace {
@@ -51,8 +52,8 @@ void report_stop(const Backups& plan) {
 bool same_backups(const NodeBackups& a, const NodeBackups& b) {
   return a.plan.own == b.plan.own &&
          *a.config.document.find("backup") == *b.config.document.find("backup") &&
-         a.config.postgresql.superuser == b.config.postgresql.superuser &&
-         a.config.postgresql.use_unix_socket == b.config.postgresql.use_unix_socket;
+         a.config.node->postgresql.superuser == b.config.node->postgresql.superuser &&
+         a.config.node->postgresql.use_unix_socket == b.config.node->postgresql.use_unix_socket;
 }
 
 class ServiceProcess {

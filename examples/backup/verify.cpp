@@ -20,7 +20,7 @@
 #include "common/library/files.hpp"
 #include "common/library/server.hpp"
 #include "common/system/files.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 
 namespace appliance {
 namespace {

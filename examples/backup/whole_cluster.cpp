@@ -11,7 +11,8 @@
 #include "backup/scratch.hpp"
 #include "common/library/server.hpp"
 #include "common/system/files.hpp"
-#include "spilo/guard/end_server.hpp"
+#include "config/node_options.hpp"
+#include "guard/end_server.hpp"
 #include "spilo/runtime/system_clock.hpp"
 
 namespace appliance {
@@ -40,7 +41,7 @@ class ClusterRestore {
   explicit ClusterRestore(const NodeBackups& node)
       : node_(node),
         server_(node.plan.server),
-        places_(node.config.postgresql.data_dir, node.config.postgresql) {
+        places_(node.config.node->postgresql.data_dir, node.config.node->postgresql) {
     places_.choose();
   }
 

@@ -10,7 +10,7 @@ add_library(spilo_examples_common STATIC
   backup/archive.cpp backup/tools.cpp backup/wal.cpp
   postgres/data_directory.cpp postgres/sizing.cpp postgres/tls.cpp
   system/files.cpp system/log.cpp system/lookup.cpp system/process.cpp system/resources.cpp system/schedule.cpp)
-target_include_directories(spilo_examples_common PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/.. ${PROJECT_SOURCE_DIR}/libspilo/src)
+target_include_directories(spilo_examples_common PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/..)
 target_link_libraries(spilo_examples_common PUBLIC spilo_config PRIVATE OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 
 # The only part that spilod and spilo-router link.

@@ -35,7 +35,7 @@ Members::Members(const std::string& run_dir) : path_(run_dir + "/members") {
   for (int part = 0; file >> endpoint.host >> endpoint.port >> part;)
     members_.push_back({endpoint, static_cast<Member::Part>(part)});
 
-  // The loop has stopped in the line before the zones, as that of an earlier release does.
+  // The loop has stopped in the line before the zones.
   file.clear();
   std::string rest_of_line;
   std::getline(file, rest_of_line);

@@ -9,8 +9,8 @@
 #include <mutex>
 #include <thread>
 
+#include "net/http.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/net/http.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "system.hpp"
 

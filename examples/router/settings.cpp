@@ -10,10 +10,10 @@
 
 #include "access.hpp"
 #include "common/library/model.hpp"
+#include "config/yaml.hpp"
 #include "credentials.hpp"
+#include "net/http.hpp"
 #include "pooler_file.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/net/http.hpp"
 #include "system.hpp"
 
 namespace router {

@@ -4,7 +4,7 @@
 #include <charconv>
 #include <set>
 
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 namespace setup {
 namespace {

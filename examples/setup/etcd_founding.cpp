@@ -2,9 +2,9 @@
 
 #include <filesystem>
 
+#include "config/sample.hpp"
 #include "setup/etcd_files.hpp"
 #include "setup/services.hpp"
-#include "spilo/config/sample.hpp"
 
 namespace setup {
 namespace {

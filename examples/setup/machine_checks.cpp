@@ -12,6 +12,8 @@
 
 #include "common/library/config.hpp"
 #include "common/library/model.hpp"
+#include "config/installed_postgres.hpp"
+#include "config/yaml.hpp"
 #include "os/distribution.hpp"
 #include "os/host_programs.hpp"
 #include "setup/app_router.hpp"
@@ -19,8 +21,6 @@
 #include "setup/node_file.hpp"
 #include "setup/node_tools.hpp"
 #include "setup/services.hpp"
-#include "spilo/config/installed_postgres.hpp"
-#include "spilo/config/yaml.hpp"
 
 namespace setup {
 namespace {

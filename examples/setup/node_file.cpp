@@ -10,12 +10,12 @@
 #include "common/system/files.hpp"
 #include "common/system/lookup.hpp"
 #include "common/system/resources.hpp"
+#include "config/installed_postgres.hpp"
+#include "config/sample.hpp"
+#include "model/dynamic_config.hpp"
 #include "os/distribution.hpp"
 #include "setup/zones.hpp"
-#include "spilo/config/installed_postgres.hpp"
 #include "spilo/config/load.hpp"
-#include "spilo/config/sample.hpp"
-#include "spilo/model/dynamic_config.hpp"
 
 namespace setup {
 namespace {

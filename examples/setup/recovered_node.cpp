@@ -5,8 +5,8 @@
 #include <algorithm>
 
 #include "common/library/scram.hpp"
+#include "config/sample.hpp"
 #include "setup/node_file.hpp"
-#include "spilo/config/sample.hpp"
 
 namespace setup {
 namespace {

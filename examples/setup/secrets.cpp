@@ -7,8 +7,8 @@
 #include <algorithm>
 #include <array>
 
-#include "spilo/config/sample.hpp"
-#include "spilo/core/base64.hpp"
+#include "config/sample.hpp"
+#include "core/base64.hpp"
 
 namespace setup {
 namespace {

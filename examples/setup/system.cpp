@@ -18,10 +18,10 @@
 #include <memory>
 #include <sstream>
 
+#include "config/yaml.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/host_programs.hpp"
 #include "os/replace_file.hpp"
-#include "spilo/config/yaml.hpp"
 
 namespace setup {
 namespace {

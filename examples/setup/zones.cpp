@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <set>
 
+#include "model/dynamic_config.hpp"
 #include "setup/app_router.hpp"
-#include "spilo/model/dynamic_config.hpp"
 
 namespace setup {
 namespace {

@@ -12,12 +12,12 @@
 #include <sstream>
 #include <stdexcept>
 
+#include "config/sample.hpp"
+#include "config/yaml.hpp"
+#include "model/recovery_parameters.hpp"
+#include "model/shared_parameters.hpp"
 #include "running_server.hpp"
 #include "sample_config.hpp"
-#include "spilo/config/sample.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/model/recovery_parameters.hpp"
-#include "spilo/model/shared_parameters.hpp"
 
 namespace spilod {
 namespace {

@@ -27,15 +27,17 @@
 #include <vector>
 
 #include "common/system/memory.hpp"
+#include "config/node_options.hpp"
+#include "config/yaml.hpp"
 #include "generated_config.hpp"
 #include "init.hpp"
+#include "node/systemd.hpp"
+#include "pg/base/command.hpp"
+#include "runtime/status_board.hpp"
 #include "sample_config.hpp"
 #include "spilo/config/load.hpp"
-#include "spilo/config/yaml.hpp"
 #include "spilo/node/log_sink.hpp"
 #include "spilo/node/node.hpp"
-#include "spilo/node/systemd.hpp"
-#include "spilo/pg/command.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "spilo/version.hpp"
 
@@ -192,8 +194,9 @@ class Daemon {
         print_problems(loaded.problems);
         continue;
       }
-      const auto& log = logs_.emplace_back(
-          loaded.config->log, clusters_.size() > 1 ? loaded.config->identity.scope.str() : "");
+      const auto& log =
+          logs_.emplace_back(loaded.config->log,
+                             clusters_.size() > 1 ? loaded.config->node->identity.scope.str() : "");
       log_problems(log.logger(), loaded.problems);
       nodes_.push_back(std::make_unique<Node>(
           io_.get_executor(), clock_, std::move(*loaded.config), log.logger()));

@@ -7,8 +7,8 @@
 #include <cstdio>
 #include <cstring>
 
-#include "spilo/config/installed_postgres.hpp"
-#include "spilo/config/sample.hpp"
+#include "config/installed_postgres.hpp"
+#include "config/sample.hpp"
 
 namespace spilod {
 

@@ -9,7 +9,7 @@
 
 #include "common/backup/catalog.hpp"
 #include "common/backup/inspection.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 #include "support/text.hpp"
 
 using namespace appliance;

@@ -3,6 +3,7 @@
 
 #include <doctest/doctest.h>
 
+#include "config/node_options.hpp"
 #include "unit/config_texts.hpp"
 
 namespace {
@@ -68,7 +69,7 @@ TEST_CASE("backup: the section keeps the user's settings, and refuses a second a
 
   const auto loaded = with("archive_timeout: 60, archive_mode: on");
   REQUIRE(spilo::test::shown(loaded.problems) == "");
-  CHECK(loaded.config->postgresql.parameters.get_int("archive_timeout") == 60);
+  CHECK(loaded.config->node->postgresql.parameters.get_int("archive_timeout") == 60);
   for (const char* other : {"archive_command: cp", "archive_library: x", "archive_mode: off"})
     CHECK_FALSE(with(other).config.has_value());
 }

@@ -9,7 +9,7 @@
 #include <fstream>
 #include <string>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 using namespace appliance;
 

@@ -3,7 +3,7 @@ if(SPILO_BUILD_PROGRAMS)
   file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.cpp)
   add_executable(spilo_bench ${sources})
   set_target_properties(spilo_bench PROPERTIES OUTPUT_NAME spilo-bench)
-  target_include_directories(spilo_bench PRIVATE ${CMAKE_SOURCE_DIR}/tests ${spilo_private_headers})
+  target_include_directories(spilo_bench PRIVATE ${CMAKE_SOURCE_DIR}/tests)
   target_link_libraries(spilo_bench PRIVATE spilo_writer_core spilo_net spilo_guard PostgreSQL::PostgreSQL CLI11::CLI11 spilo_warnings
     spilo_sanitizers spilo_client spilo_open_store)
   target_compile_definitions(spilo_bench PRIVATE SPILO_KUBE_API_SERVER="${CMAKE_SOURCE_DIR}/examples/kube_api_server.sh")

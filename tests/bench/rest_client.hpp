@@ -6,8 +6,8 @@
 #include <optional>
 #include <string>
 
+#include "net/http.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/net/http.hpp"
 #include "spilo/runtime/system_clock.hpp"
 
 namespace bench {

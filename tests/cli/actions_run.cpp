@@ -148,19 +148,6 @@ TEST_CASE("the code of an answer decides the exit status, whatever its sentence 
   }
 }
 
-TEST_CASE("a node's reason tells whether a write that failed may have been done") {
-  const std::pair<const char*, int> reasons[] = {
-      {"X-Spilo-Reason: etcd: txn [no answer, it may or may not have been done]", 5},
-      {"X-Spilo-Reason: etcd: txn [unavailable, nothing was done]", 3}};
-  for (const auto& one : reasons) {
-    CAPTURE(one.first);
-    CliWorld world;
-    StubApi api(answers(503, "failed to write failover key into DCS"), one.first);
-    world.put_cluster(api.url());
-    CHECK(world.ctl({"switchover", "--candidate", "n2", "--force"}).code == one.second);
-  }
-}
-
 TEST_CASE("a change whose answer was lost is recognised, and not reported as refused") {
   CliWorld world;
   const std::string paused = R"({"ttl":10,"loop_wait":2,"retry_timeout":4,"pause":true})";

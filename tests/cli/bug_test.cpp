@@ -7,7 +7,7 @@
 #include <stdexcept>
 
 #include "cli/app.hpp"
-#include "spilo/core/assert.hpp"
+#include "core/assert.hpp"
 
 using namespace spilo;
 

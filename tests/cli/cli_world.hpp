@@ -17,9 +17,9 @@
 #include <utility>
 #include <vector>
 
-#include "spilo/runtime/cluster_store.hpp"
+#include "runtime/cluster_store.hpp"
 #include "spilo/runtime/system_clock.hpp"
-#include "spilo/sqlite/sqlite_store.hpp"
+#include "sqlite/src/sqlite_store.hpp"
 #include "support/process.hpp"
 #include "support/run.hpp"
 

@@ -31,7 +31,7 @@ TEST_CASE("doctor: why silence_timeout is not armed") {
   view.sync.voters = {NodeName("n2")};
   const auto finds = [&](const char* result, std::string_view cause) {
     auto answer = json::Value::object().set("findings", json::Value::array());
-    if (result != nullptr) answer.set("leader_probe", result);
+    answer.set("leader_probe", result);
     const auto found = findings_of_silence(view, {{NodeName("n2"), answer}});
     return found.size() == 1 && found[0].problem.find(cause) != std::string::npos;
   };
@@ -39,7 +39,6 @@ TEST_CASE("doctor: why silence_timeout is not armed") {
   CHECK_FALSE(finds("armed", ""));
   CHECK_FALSE(finds("arming", ""));
   CHECK(finds("interrupted", "probes of the leader have failed"));
-  CHECK(finds(nullptr, "before 0.4.0"));
   view.members.back().can_fence = false;
   CHECK(finds("armed", "can't fence"));
   view.members.pop_back();

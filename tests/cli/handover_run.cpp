@@ -73,10 +73,10 @@ TEST_CASE("a switchover waits for a candidate that is not ready yet") {
 }
 
 TEST_CASE("a refused switchover is not repeated if it has stopped the leader, or with --no-wait") {
-  std::string reason = "n2 receives no WAL";
+  std::string code = "no_candidate";
   std::vector<std::string> arguments = {"switchover", "--force"};
   SUBCASE("it has stopped the leader") {
-    reason = "PostgreSQL is running again";
+    code = "failed";
   }
   SUBCASE("--no-wait") {
     arguments.emplace_back("--no-wait");
@@ -87,7 +87,7 @@ TEST_CASE("a refused switchover is not repeated if it has stopped the leader, or
         return request.method == "GET" ? std::pair(404, std::string("{}"))
                                        : std::pair(503, std::string("Switchover failed"));
       },
-      "X-Spilo-Reason: switchover refused: " + reason);
+      "X-Spilo-Code: " + code);
   world.put_cluster(api.url());
   CHECK(world.ctl(arguments).code == 4);
   int requests = 0;

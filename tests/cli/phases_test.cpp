@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "cli/render.hpp"
-#include "spilo/ha/machine.hpp"
+#include "ha/machine.hpp"
 
 using namespace spilo;
 using namespace spilo::cli;

@@ -7,7 +7,7 @@
 #include "cli/cluster_table.hpp"
 #include "control/base/cluster.hpp"
 #include "model/cluster_document.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::cli;

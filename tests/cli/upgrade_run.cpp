@@ -1,6 +1,6 @@
 // Tests `spiloctl upgrade`, and what other commands say during an upgrade. The test plays the agents.
+#include "core/base64.hpp"
 #include "played_agents.hpp"
-#include "spilo/core/base64.hpp"
 
 namespace spilo::test {
 namespace {

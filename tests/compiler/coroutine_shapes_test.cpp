@@ -12,7 +12,7 @@
 #include <variant>
 #include <vector>
 
-#include "spilo/ha/event.hpp"
+#include "ha/event.hpp"
 #include "spilo/ports/dcs.hpp"
 
 using namespace spilo;

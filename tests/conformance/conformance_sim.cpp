@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "conformance/doctest_glue.hpp"
-#include "spilo/testing/sim_dcs.hpp"
+#include "testing/world/sim_dcs.hpp"
 
 namespace spilo::testing::dcs_conformance {
 namespace {

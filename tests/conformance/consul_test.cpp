@@ -3,7 +3,7 @@
 // back answers.
 #include "conformance/doctest_glue.hpp"
 #include "conformance/server_subject.hpp"
-#include "spilo/consul/consul_store.hpp"
+#include "consul/src/consul_store.hpp"
 #include "support/consul_server.hpp"
 #include "support/process.hpp"
 

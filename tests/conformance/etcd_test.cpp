@@ -1,7 +1,7 @@
 // Runs the conformance suite on real etcd: on a single member, and on a cluster of three. The tests
 // freeze, kill and restart members, also the leader. A proxy in front of each member can hold back
 // answers, and proxies between the members can separate them.
-#include "spilo/etcd/etcd_store.hpp"
+#include "etcd/src/etcd_store.hpp"
 
 #include "conformance/doctest_glue.hpp"
 #include "conformance/server_subject.hpp"

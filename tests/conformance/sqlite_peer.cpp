@@ -24,7 +24,7 @@
 #include <string>
 
 #include "spilo/runtime/system_clock.hpp"
-#include "spilo/sqlite/sqlite_store.hpp"
+#include "sqlite/src/sqlite_store.hpp"
 
 using namespace spilo;
 using namespace std::chrono_literals;

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "conformance/doctest_glue.hpp"
-#include "spilo/sqlite/sqlite_store.hpp"
+#include "sqlite/src/sqlite_store.hpp"
 #include "support/process.hpp"
 
 namespace spilo::test {

@@ -1,6 +1,6 @@
 // Runs the conformance suite on real ZooKeeper: on a single server, and on an ensemble of three.
 // The tests freeze, kill and restart servers, also the leader. Proxies can hold back answers.
-#include "spilo/zookeeper/zookeeper_store.hpp"
+#include "zookeeper/src/zookeeper_store.hpp"
 
 #include "conformance/doctest_glue.hpp"
 #include "conformance/server_subject.hpp"

@@ -3,7 +3,7 @@
 #include <doctest/doctest.h>
 
 #include "consul/consul_world.hpp"
-#include "spilo/net/server_choice.hpp"
+#include "net/server_choice.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

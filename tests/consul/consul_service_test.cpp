@@ -5,8 +5,8 @@
 #include <optional>
 
 #include "consul/consul_world.hpp"
-#include "spilo/consul/service_registration.hpp"
-#include "spilo/runtime/call_set.hpp"
+#include "consul/src/service_registration.hpp"
+#include "runtime/call_set.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

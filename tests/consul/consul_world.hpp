@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "spilo/consul/consul_store.hpp"
+#include "consul/src/consul_store.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/consul_server.hpp"

@@ -4,7 +4,7 @@
 #include <doctest/doctest.h>
 
 #include "etcd/etcd_world.hpp"
-#include "spilo/runtime/call_set.hpp"
+#include "runtime/call_set.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

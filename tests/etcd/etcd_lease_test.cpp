@@ -6,9 +6,9 @@
 #include <boost/asio/co_spawn.hpp>
 #include <optional>
 
+#include "core/base64.hpp"
 #include "etcd/etcd_world.hpp"
 #include "etcd/fake_etcd.hpp"
-#include "spilo/core/base64.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

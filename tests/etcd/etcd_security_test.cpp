@@ -9,9 +9,9 @@
 #include <memory>
 #include <optional>
 
+#include "core/base64.hpp"
 #include "etcd/etcd_world.hpp"
 #include "etcd/fake_etcd.hpp"
-#include "spilo/core/base64.hpp"
 #include "support/certificates.hpp"
 
 using namespace spilo;

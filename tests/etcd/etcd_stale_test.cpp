@@ -4,7 +4,7 @@
 
 #include "etcd/etcd_world.hpp"
 #include "etcd/fake_etcd.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

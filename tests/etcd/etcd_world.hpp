@@ -8,8 +8,8 @@
 #include <utility>
 #include <vector>
 
+#include "etcd/src/etcd_store.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/etcd/etcd_store.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/etcd_server.hpp"
 #include "support/flaky_proxy.hpp"

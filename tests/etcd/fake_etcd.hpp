@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/net/http.hpp"
+#include "net/http.hpp"
 
 namespace spilo::test {
 

@@ -5,9 +5,9 @@
 #include <fstream>
 
 #include "example.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 #include "spilo/runtime/system_clock.hpp"
-#include "spilo/sqlite/sqlite_store.hpp"
+#include "sqlite/src/sqlite_store.hpp"
 #include "support/run.hpp"
 
 using namespace spilo;

@@ -2,8 +2,8 @@
 #include "support/fleet.hpp"
 
 #include "../../backends/consul/src/prefixes.hpp"
+#include "core/base64.hpp"
 #include "journal.hpp"
-#include "spilo/core/base64.hpp"
 #include "support/consul_server.hpp"
 #include "support/etcd_server.hpp"
 #include "support/zookeeper_server.hpp"

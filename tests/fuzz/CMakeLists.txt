@@ -6,7 +6,7 @@ set(corpus ${CMAKE_CURRENT_SOURCE_DIR}/corpus)
 add_library(fuzz_targets OBJECT ${target_sources})
 # Some parsers have only private headers, so the tests need the source directories.
 target_include_directories(fuzz_targets PRIVATE
-  ${CMAKE_SOURCE_DIR}/tests ${spilo_private_headers} ${CMAKE_SOURCE_DIR}/backends/etcd/src)
+  ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR}/backends/etcd/src)
 target_link_libraries(fuzz_targets PUBLIC spilo_etcd spilo_config spilo_rest spilo_pg PRIVATE spilo_warnings spilo_sanitizers)
 target_compile_options(fuzz_targets PRIVATE ${spilo_test_options})
 

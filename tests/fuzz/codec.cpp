@@ -1,4 +1,4 @@
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 #include <algorithm>
 #include <cmath>

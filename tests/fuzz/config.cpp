@@ -1,6 +1,6 @@
+#include "config/yaml.hpp"
 #include "fuzz/targets.hpp"
 #include "spilo/config/load.hpp"
-#include "spilo/config/yaml.hpp"
 
 namespace spilo::fuzz {
 

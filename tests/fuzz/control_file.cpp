@@ -1,4 +1,4 @@
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 
 #include <cstring>
 #include <string>

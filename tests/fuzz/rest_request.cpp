@@ -1,6 +1,6 @@
 #include "fuzz/targets.hpp"
 #include "rest/body.hpp"
-#include "spilo/rest/target.hpp"
+#include "rest/target.hpp"
 
 namespace spilo::fuzz {
 

@@ -1,8 +1,8 @@
 #include "config/address.hpp"
 #include "core/comma_list.hpp"
 #include "fuzz/targets.hpp"
+#include "net/http.hpp"
 #include "spilo/config/load.hpp"
-#include "spilo/net/http.hpp"
 
 namespace spilo::fuzz {
 

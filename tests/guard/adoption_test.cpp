@@ -7,9 +7,9 @@
 #include <cstddef>
 #include <fstream>
 
+#include "guard/earlier_guard.hpp"
 #include "guard/fixture.hpp"
 #include "guard/guard_page.hpp"
-#include "spilo/guard/earlier_guard.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

@@ -7,7 +7,7 @@
 
 // This program was compiled with headers below its working directory: see guard/place.hpp.
 #define SPILO_BUILDS_LIBRARY
-#include "spilo/guard/process_guard.hpp"
+#include "guard/process_guard.hpp"
 extern "C" const char spilo_installed_header[] = "/proc/self/cwd/include/spilo/guard/place.hpp";
 
 TEST_CASE("the guard is found in a prefix without the headers") {

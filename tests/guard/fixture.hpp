@@ -13,9 +13,9 @@
 #include <optional>
 
 #include "guard/busy_machine.hpp"
+#include "guard/end_server.hpp"
 #include "guard/ok.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/guard/process_guard.hpp"
+#include "guard/process_guard.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/process.hpp"
 #include "support/run.hpp"

@@ -8,8 +8,8 @@
 #include <exception>
 #include <string>
 
-#include "spilo/guard/end_server.hpp"
-#include "spilo/guard/process_guard.hpp"
+#include "guard/end_server.hpp"
+#include "guard/process_guard.hpp"
 #include "spilo/runtime/system_clock.hpp"
 
 namespace {

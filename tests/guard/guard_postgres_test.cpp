@@ -21,9 +21,9 @@
 #include <thread>
 
 #include "guard/busy_machine.hpp"
+#include "guard/end_server.hpp"
 #include "guard/ok.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/guard/process_guard.hpp"
+#include "guard/process_guard.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/end_postgres.hpp"
 #include "support/postgres.hpp"

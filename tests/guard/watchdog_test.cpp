@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "guard/device_watchdog.hpp"
 #include "guard/ok.hpp"
-#include "spilo/guard/device_watchdog.hpp"
 #include "support/process.hpp"
 
 namespace {

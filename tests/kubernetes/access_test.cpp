@@ -2,8 +2,8 @@
 #include <boost/asio/io_context.hpp>
 #include <fstream>
 
+#include "kubernetes/src/access.hpp"
 #include "spilo/config/load.hpp"
-#include "spilo/kubernetes/access.hpp"
 #include "spilo/open_store.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/process.hpp"

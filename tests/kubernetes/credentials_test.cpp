@@ -1,8 +1,8 @@
 // The ways to log in to a real API server.
 #include <sys/stat.h>
 
+#include "core/base64.hpp"
 #include "kubernetes/world.hpp"
-#include "spilo/core/base64.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

@@ -1,6 +1,6 @@
 // Patroni's layout: what other programs see of our keys, and what we see of theirs.
 #include "kubernetes/world.hpp"
-#include "spilo/runtime/call_set.hpp"
+#include "runtime/call_set.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

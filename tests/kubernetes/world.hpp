@@ -10,8 +10,8 @@
 #include <string>
 #include <vector>
 
+#include "kubernetes/src/kubernetes_store.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/kubernetes/kubernetes_store.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/kube_server.hpp"
 #include "support/process.hpp"

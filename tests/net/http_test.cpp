@@ -1,4 +1,4 @@
-#include "spilo/net/http.hpp"
+#include "net/http.hpp"
 
 #include <doctest/doctest.h>
 

@@ -1,6 +1,6 @@
 // Only one agent can use a data directory. A second one must be refused, even if the directory was
 // replaced or is reached by another path.
-#include "spilo/node/data_dir_lock.hpp"
+#include "node/data_dir_lock.hpp"
 
 #include <doctest/doctest.h>
 #include <fcntl.h>

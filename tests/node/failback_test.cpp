@@ -6,12 +6,12 @@
 #include <boost/asio/detached.hpp>
 #include <functional>
 
+#include "model/codec.hpp"
 #include "model/upgrade.hpp"
 #include "node/failback/decision.hpp"
 #include "node/failback/watch.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/testing/sim_dcs.hpp"
+#include "runtime/call_set.hpp"
+#include "testing/world/sim_dcs.hpp"
 
 using namespace spilo;
 using namespace std::chrono_literals;

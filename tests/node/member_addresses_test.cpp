@@ -10,7 +10,7 @@
 #include <memory>
 #include <vector>
 
-#include "spilo/runtime/call_set.hpp"
+#include "runtime/call_set.hpp"
 #include "spilo/runtime/system_clock.hpp"
 
 using namespace spilo;

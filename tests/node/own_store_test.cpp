@@ -5,6 +5,7 @@
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/io_context.hpp>
 
+#include "config/node_options.hpp"
 #include "spilo/node/node.hpp"
 #include "spilo/open_store.hpp"
 #include "spilo/runtime/system_clock.hpp"
@@ -36,7 +37,7 @@ TEST_CASE("node: a store of the program is opened with its own section of the fi
   boost::asio::io_context io(1);
   SystemClock clock(io.get_executor());
   config::Config configuration;
-  configuration.identity.node = NodeName("n1");
+  configuration.node->identity.node = NodeName("n1");
   configuration.store.scope = Scope("demo");
   configuration.store.own_section = "directory";
   configuration.store.own_settings = *json::parse(R"({"path": "/srv/keys"})");

@@ -8,7 +8,7 @@
 #include <functional>
 #include <vector>
 
-#include "spilo/testing/sim_world.hpp"
+#include "testing/world/sim_world.hpp"
 
 using namespace spilo;
 using namespace std::chrono_literals;

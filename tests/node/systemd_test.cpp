@@ -1,4 +1,4 @@
-#include "spilo/node/systemd.hpp"
+#include "node/systemd.hpp"
 
 #include <doctest/doctest.h>
 #include <sys/socket.h>

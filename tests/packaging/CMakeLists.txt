@@ -2,7 +2,7 @@
 # built against it, in every supported way, and run. Builds with sanitizers are left out: a project without sanitizers cannot link
 # such a library.
 if(NOT SPILO_SANITIZE)
-  foreach(step IN ITEMS install components find_package pkg_config front third_party_store add_subdirectory fetch_content fetch_from_git
+  foreach(step IN ITEMS install components find_package pkg_config front documented third_party_store add_subdirectory fetch_content fetch_from_git
                         election_only election_only_files election_only_stores shared plain)
     add_test(NAME packaging_${step} COMMAND
       ${CMAKE_CURRENT_SOURCE_DIR}/packaging_test.sh ${step} ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER})
@@ -34,5 +34,6 @@ if(NOT SPILO_SANITIZE)
   endif()
   set_tests_properties(packaging_install PROPERTIES FIXTURES_SETUP packaging_prefix)
   set_tests_properties(packaging_components packaging_find_package packaging_pkg_config packaging_front packaging_third_party_store
-                       PROPERTIES FIXTURES_REQUIRED packaging_prefix)
+                       packaging_documented PROPERTIES FIXTURES_REQUIRED packaging_prefix)
+  set_tests_properties(packaging_documented PROPERTIES ENVIRONMENT RELEASE=05f38def)
 endif()

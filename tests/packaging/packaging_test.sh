@@ -36,7 +36,7 @@ check_consumer() { # check_consumer PROGRAM GUARD: runs it and checks every line
   rm -f "$work"/consumer.db*
   said=$("$1" "$work/consumer.db") || die "$1 failed: $said"
   printf '%s\n' "$said"
-  diff <(printf '%s\n' "$said") <(printf '%s\n' 'n1 leads with a token' 'sqlite: wrote and read' 'a node named n1' "guard: $2") ||
+  diff <(printf '%s\n' "$said") <(printf '%s\n' 'n1 leads with a token' 'sqlite: wrote and read' 'a node of demo' "guard: $2") ||
     die "$1 did not say what it should"
 }
 check_election() { # check_election PROGRAM: the program has linked only the store sqlite
@@ -53,7 +53,7 @@ install() {
   # Move the installed tree, because it must also work in another directory. All other steps use the moved tree.
   mv "$work/installed" "$prefix"
   # The public headers are installed, and no others. They must not include a header of the project that is not installed.
-  diff <(cd "$source" && find libspilo/include backends/*/include -type f | sed 's,.*/include/,,' | sort) \
+  diff <(cd "$source" && find libspilo/include -type f | sed 's,.*/include/,,' | sort) \
     <(cd "$prefix/include" && find . -type f | sed 's,^\./,,' | sort) || die "the installed headers are not the public ones"
   local header
   while read -r header; do
@@ -98,11 +98,6 @@ pkg_config() {
   local guard
   guard=$(realpath "$(pkg-config --variable=guard_program spilo)")
   SPILO_GUARD_PATH=$guard check_consumer "$work/pkg_config" "$(realpath "$prefix")/libexec/spilo/spilo-guard"
-  # A link line that was written by hand for a release keeps working.
-  quiet "$cxx" "$work/consumer.o" -o "$work/by_hand" -L"$pc/.." \
-    -lspilo_{node,open_store,kubernetes,zookeeper,consul,etcd,sqlite,testing,config,rest,pg,guard,net,runtime,core} \
-    -l{fmt,pq,ssl,crypto,sqlite3,yaml-cpp,zookeeper_st,boost_json,boost_url,resolv,pthread}
-  SPILO_GUARD_PATH=$guard check_consumer "$work/by_hand" "$guard"
 }
 
 front() {
@@ -114,6 +109,22 @@ front() {
   configure "$here/front" front-c -DCMAKE_PREFIX_PATH="$prefix" -DPARTS=c -DCMAKE_DISABLE_FIND_PACKAGE_Boost=ON
   quiet cmake --build "$work/front-c"
   "$here/front/check.sh" "$work/front" "$work/front-c/members"
+}
+
+# Takes the documented programs from the release RELEASE. Without its commit, the present ones stand in.
+documented() {
+  local released=$work/released
+  rm -rf "$released"
+  mkdir -p "$released"
+  if git -C "$source" cat-file -e "$RELEASE^{commit}"; then
+    git -C "$source" archive "$RELEASE" examples/embedding tests/packaging/third_party_store | tar -x -C "$released"
+  else
+    echo "git can't read the release $RELEASE here, so the present programs are tested"
+    released=$source
+  fi
+  configure "$here/documented" documented -DCMAKE_PREFIX_PATH="$prefix" -DRELEASED="$released" -DPRIVATE_HEADERS="$source/libspilo/src"
+  quiet cmake --build "$work/documented" -j2
+  "$here/documented/check.sh" "$work/documented" "$released/examples/embedding" "$prefix"
 }
 
 fetch_content() {
@@ -228,7 +239,7 @@ add_subdirectory() {
   reuse add_subdirectory/libspilo
   configure "$here/subdirectory" add_subdirectory "${as_built[@]}" -DSPILO_SOURCE_DIR="$source"
   quiet cmake --build "$work/add_subdirectory" -j2
-  "$work/add_subdirectory/consumer" | grep '^observing: looking at PostgreSQL$'
+  "$work/add_subdirectory/consumer" | grep '^16/B374D848$'
 }
 
 # The two commands that a user types first: no preset, no option, and CMake's default generator.
@@ -259,7 +270,7 @@ shared() {
   local guard
   guard=$(sed -n 's/^guard: //p' "$work/shared.txt")
   [ "$(realpath "$guard")" = "$(realpath "$tree")/libexec/spilo/spilo-guard" ] || die "the guard was not found beside the library: $guard"
-  { grep -qx 'sqlite: wrote and read' "$work/shared.txt" && grep -qx 'a node named n1' "$work/shared.txt"; } || die "the consumer did not work"
+  { grep -qx 'sqlite: wrote and read' "$work/shared.txt" && grep -qx 'a node of demo' "$work/shared.txt"; } || die "the consumer did not work"
   configure "$here/front" shared-election -DCMAKE_PREFIX_PATH="$tree" -DPARTS=election
   quiet cmake --build "$work/shared-election"
   check_election "$work/shared-election/election"

@@ -1,7 +1,7 @@
 // Tests that the metrics behind the alerts follow the facts of a node.
 #include <doctest/doctest.h>
 
-#include "spilo/rest/status_json.hpp"
+#include "rest/status_json.hpp"
 
 namespace spilo::rest {
 namespace {

@@ -176,8 +176,8 @@ TEST_CASE_FIXTURE(Members, "page: the forecast tells why a member would not be e
   SUBCASE("members that have declined the free lock") {
     view().leader.reset();
     silence("n1");
-    tell("n2", R"({"spilo": {"rule": "race-excluded", "summary": "standing back"}})");
-    tell("n3", R"({"spilo": {"rule": "race-recovering", "summary": "not taking the lock: …"}})");
+    tell("n2", R"({"spilo": {"outcome": "declines_lock"}})");
+    tell("n3", R"({"spilo": {"outcome": "needs_leader"}})");
     CHECK(headline().find("No member can take over by itself") != std::string::npos);
   }
   SUBCASE("a tag and a guard") {

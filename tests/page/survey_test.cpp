@@ -5,7 +5,7 @@
 
 #include <deque>
 
-#include "spilo/rest/status_json.hpp"
+#include "rest/status_json.hpp"
 #include "support/run_simulated.hpp"
 
 namespace spilo::page {

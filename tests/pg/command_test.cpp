@@ -1,4 +1,4 @@
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 #include <doctest/doctest.h>
 

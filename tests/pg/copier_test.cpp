@@ -6,8 +6,8 @@
 #include <fstream>
 #include <optional>
 
+#include "guard/end_server.hpp"
 #include "pg/parts.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace spilo::test {
 namespace {

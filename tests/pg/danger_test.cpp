@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "pg/copy/new_copy.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "pg/pair.hpp"
-#include "spilo/pg/control_file.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/no_free_descriptor.hpp"
 

@@ -6,9 +6,9 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <optional>
 
+#include "pg/base/command.hpp"
 #include "pg/parts.hpp"
 #include "pg/user_programs.hpp"
-#include "spilo/pg/command.hpp"
 
 namespace spilo::test {
 namespace {

@@ -6,7 +6,7 @@
 #include <optional>
 
 #include "pg/node.hpp"
-#include "spilo/runtime/cancellation.hpp"
+#include "runtime/cancellation.hpp"
 
 namespace spilo::test {
 namespace {

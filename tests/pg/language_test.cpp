@@ -1,8 +1,8 @@
 // Tests servers whose messages are not in English. In Russian even the severities are translated.
 #include <clocale>
 
+#include "pg/base/command.hpp"
 #include "pg/pair.hpp"
-#include "spilo/pg/command.hpp"
 
 namespace spilo::test {
 namespace {

@@ -7,10 +7,10 @@
 #include <ctime>
 #include <thread>
 
+#include "pg/base/command.hpp"
 #include "pg/base/files.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "pg/node.hpp"
-#include "spilo/pg/command.hpp"
-#include "spilo/pg/control_file.hpp"
 #include "support/certificates.hpp"
 
 using namespace spilo;

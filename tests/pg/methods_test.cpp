@@ -6,11 +6,11 @@
 #include <functional>
 #include <optional>
 
+#include "guard/end_server.hpp"
+#include "pg/base/command.hpp"
 #include "pg/datadir/writers.hpp"
 #include "pg/pair.hpp"
 #include "pg/user_programs.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/pg/command.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

@@ -16,10 +16,10 @@
 #include <sstream>
 #include <string>
 
+#include "guard/end_server.hpp"
+#include "pg/base/connection.hpp"
+#include "pg/controller.hpp"
 #include "pg/initdb_once.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/pg/connection.hpp"
-#include "spilo/pg/controller.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/end_postgres.hpp"
 #include "support/postgres.hpp"

@@ -3,8 +3,8 @@
 #include <boost/asio/cancellation_signal.hpp>
 #include <optional>
 
+#include "pg/base/command.hpp"
 #include "pg/user_programs.hpp"
-#include "spilo/pg/command.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

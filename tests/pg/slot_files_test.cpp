@@ -10,8 +10,8 @@
 
 #include <cstring>
 
+#include "pg/datadir/control_file.hpp"
 #include "pg/parts.hpp"
-#include "spilo/pg/control_file.hpp"
 
 namespace spilo::test {
 namespace {

@@ -2,10 +2,10 @@
 #include <algorithm>
 #include <boost/asio/steady_timer.hpp>
 
+#include "pg/datadir/control_file.hpp"
 #include "pg/parts.hpp"
+#include "pg/rejoin/rejoin.hpp"
 #include "pg/wal/timeline_marks.hpp"
-#include "spilo/pg/control_file.hpp"
-#include "spilo/pg/rejoin.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

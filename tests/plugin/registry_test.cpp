@@ -8,8 +8,8 @@
 #include <map>
 #include <mutex>
 
+#include "config/sample.hpp"
 #include "spilo/client.hpp"
-#include "spilo/config/sample.hpp"
 #include "spilo/election.hpp"
 #include "spilo/register_store.hpp"
 #include "spilo/runtime/system_clock.hpp"

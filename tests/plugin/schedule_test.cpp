@@ -5,8 +5,8 @@
 
 #include "backends/plugin/src/record_store.hpp"
 #include "conformance/doctest_glue.hpp"
-#include "spilo/runtime/lease_keeper.hpp"
-#include "spilo/testing/sim_world.hpp"
+#include "runtime/lease_keeper.hpp"
+#include "testing/world/sim_world.hpp"
 
 namespace spilo::plugin {
 namespace {

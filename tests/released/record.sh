@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# record.sh SOURCE BUILD FOLDER: records a release in a new folder: the names in its headers, the symbols of its C interface, and the data that its
+# record.sh SOURCE BUILD FOLDER: records a release in a new folder: the symbols of its C interface, and the data that its
 # binaries store. For these data a cluster goes through a major upgrade, a switchover and the loss of its leader.
 set -uo pipefail
 [ $# = 3 ] || { echo "usage: record.sh SOURCE BUILD FOLDER" >&2; exit 2; }
@@ -56,6 +56,5 @@ kill_node n2
 need "n1 is fenced" soon test -e "$WORK/n1/data/spilo.fence"
 need "the agent's files" cp "$WORK/n1/data"/{spilo.cluster.json,spilo.fence,spilo.accepted.json,patroni.dynamic.json} "$out/data"
 
-"$here/names.py" "$1" --print >"$out/names.txt" || exit
 "$here/record_files.sh" "$@" || exit
 find "$out" -type f -exec chmod 644 {} +

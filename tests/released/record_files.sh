@@ -1,14 +1,10 @@
 #!/usr/bin/env bash
-# record_files.sh SOURCE BUILD FOLDER: the part of record.sh that needs no server. It records the
-# names of the Python package, a directory of spilo-setup, and the files of an installed machine.
+# record_files.sh SOURCE BUILD FOLDER: the part of record.sh that needs no server. It records a
+# directory of spilo-setup, and the files of an installed machine.
 # The keys and passwords in the archive protect nothing.
 set -euo pipefail
-here=$(cd "$(dirname "$0")" && pwd)
 out=$(realpath "$3")
-library=$(find "$2" -name libspilo.so.1 -print -quit)
 PATH=$(realpath "$2/bin"):$PATH
-PYTHONPATH=$1/libspilo/python LD_LIBRARY_PATH=${library%/*} "$here/python_names.py" \
-  >"$out/python.txt"
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

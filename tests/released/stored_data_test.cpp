@@ -6,15 +6,15 @@
 #include <fstream>
 
 #include "datadir/cluster_memory.hpp"
+#include "guard/end_server.hpp"
 #include "guard/guard_page.hpp"
+#include "model/codec.hpp"
 #include "model/upgrade.hpp"
+#include "pg/controller.hpp"
+#include "runtime/cluster_store.hpp"
 #include "settings/accepted_files.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/pg/controller.hpp"
-#include "spilo/runtime/cluster_store.hpp"
 #include "spilo/runtime/system_clock.hpp"
-#include "spilo/sqlite/sqlite_store.hpp"
+#include "sqlite/src/sqlite_store.hpp"
 #include "support/process.hpp"
 #include "support/run.hpp"
 

@@ -1,9 +1,9 @@
 // Tests the REST API without sockets: routes, access control and request bodies.
-#include "spilo/rest/api.hpp"
+#include "rest/api.hpp"
 
+#include "model/codec.hpp"
+#include "net/http_peers.hpp"
 #include "sim_fixture.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/net/http_peers.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/run.hpp"
 #include "support/text.hpp"
@@ -24,7 +24,7 @@ struct ApiFixture : test::SimFixture {
   }
   NodeControl control() {
     NodeControl out;
-    out.ask = [this](ha::OperatorRequest request) { return ask(std::move(request)); };
+    out.serve = [this](ha::OperatorRequest request) { return ask(std::move(request)); };
     out.hear_failsafe = [this](FailsafeQuestion question) {
       return hear(std::move(question.leader), question.ttl);
     };
@@ -45,14 +45,18 @@ struct ApiFixture : test::SimFixture {
     if (host == "backup.example" && names_work) out.push_back(address);
     co_return out;
   }
-  Async<std::pair<int, std::string>> ask(ha::OperatorRequest request) {
+  Async<ha::Reply> ask(ha::OperatorRequest request) {
     asked.push_back(request);
     if (publishes) publish([](PublicStatus& s) { s.rule = "keep-lock"; });
     if (slow) {
       publish([](PublicStatus& s) { s.rule = "reinitialize"; });
       co_await sleep_until(world.clock(n1), world.clock(n1).now() + 1h);
     }
-    co_return std::pair<int, std::string>(answer_status, "as told");
+    ha::Reply reply;
+    reply.status = answer_status;
+    reply.text = "as told";
+    reply.code = code_of_status(answer_status);
+    co_return reply;
   }
   Async<std::pair<int, std::string>> hear(NodeName leader, Duration ttl) {
     heard = leader.str();

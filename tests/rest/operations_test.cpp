@@ -1,6 +1,6 @@
 // Tests the requests of an operator, for example a switchover: the order of the checks, and that
 // the answer comes as soon as the outcome is known.
-#include "spilo/runtime/operations.hpp"
+#include "runtime/operations.hpp"
 
 #include "sim_fixture.hpp"
 
@@ -11,10 +11,10 @@ using spilo::test::SimFixture;
 namespace {
 
 Outcome switchover(SimFixture& f, const char* from, const char* to, const char* when = "") {
-  return f.run(f.operations.switchover(NodeName(from), NodeName(to), when));
+  return f.run(f.operations.switchover(NodeName(from), NodeName(to), when, false));
 }
 Outcome failover(SimFixture& f, const char* to, const char* from = "", const char* when = "") {
-  return f.run(f.operations.failover(NodeName(from), NodeName(to), when));
+  return f.run(f.operations.failover(NodeName(from), NodeName(to), when, NodeName()));
 }
 
 void refused(SimFixture& f, const Outcome& outcome, int status, std::string_view text) {
@@ -111,7 +111,7 @@ TEST_CASE("operations: the answer and the log have the reason of a cancelled han
       f.put("failover", "{}");
     });
   });
-  const auto outcome = f.run(operations.switchover(NodeName("n1"), NodeName("n2"), ""));
+  const auto outcome = f.run(operations.switchover(NodeName("n1"), NodeName("n2"), "", false));
   CHECK(outcome.text == "Switchover failed");
   CHECK(outcome.reason == "switchover refused: PostgreSQL did not stop");
   CHECK(log == "Switchover failed: switchover refused: PostgreSQL did not stop");
@@ -471,7 +471,7 @@ TEST_CASE("operations: a store that reports changes and refuses reads causes no 
   ClusterStore store(hasty, f.world.clock(f.n1));
   Operations operations(store, f.peers, &f.board);
   SUBCASE("switchover") {
-    CHECK(f.run(operations.switchover(NodeName("n1"), NodeName("n2"), "")).status == 503);
+    CHECK(f.run(operations.switchover(NodeName("n1"), NodeName("n2"), "", false)).status == 503);
   }
   SUBCASE("pause") {
     CHECK(f.run(operations.pause(true)).status == 202);

@@ -1,5 +1,5 @@
 // Tests that the page libspilo/manual/reference/rest.md has the current line for each route.
-#include "spilo/rest/routes.hpp"
+#include "rest/routes.hpp"
 
 #include <doctest/doctest.h>
 #include <fmt/format.h>

@@ -1,5 +1,5 @@
 // Tests the real server, on a free port of this machine, with clients that behave badly.
-#include "spilo/rest/http_server.hpp"
+#include "rest/http_server.hpp"
 
 #include <doctest/doctest.h>
 #include <fcntl.h>
@@ -22,7 +22,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/net/http_peers.hpp"
+#include "net/http_peers.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/child.hpp"
 #include "support/run.hpp"

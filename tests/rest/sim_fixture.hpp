@@ -6,10 +6,10 @@
 #include <map>
 #include <string>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/rest/api.hpp"
-#include "spilo/testing/sim_dcs.hpp"
+#include "model/codec.hpp"
+#include "rest/api.hpp"
 #include "support/run_simulated.hpp"
+#include "testing/world/sim_dcs.hpp"
 
 namespace spilo::test {
 

@@ -2,10 +2,10 @@
 
 #include <random>
 
+#include "core/base64.hpp"
 #include "proxy/login.hpp"
 #include "proxy/plan.hpp"
 #include "proxy/snapshot.hpp"
-#include "spilo/core/base64.hpp"
 
 namespace router::proxy {
 namespace {

@@ -21,7 +21,6 @@ spilo_test(sim_forecast SOURCES forecast/forecast_test.cpp LIBS spilo_testing sp
 find_package(CLI11 REQUIRED)
 add_executable(spilo-sim spilo_sim_main.cpp)
 target_link_libraries(spilo-sim PRIVATE spilo_testing CLI11::CLI11 spilo_warnings spilo_sanitizers)
-target_include_directories(spilo-sim PRIVATE ${spilo_private_headers})
 
 # spilo_seeds(NAME FIRST ALL [OPTION…]): simulates the seeds 1 to FIRST in every run, and the others up to ALL in the test NAME_long.
 function(spilo_seeds name first all)

@@ -1,8 +1,8 @@
 // Simulates elections that must wait. Each test plays one schedule with many seeds, so that the faults
 // hit the nodes at other moments each time.
 #include "cluster_bench.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::uint64_t seeds = 20;
 
-std::uint64_t last_grant(SimCluster& cluster) {
+std::uint64_t last_grant(Simulation& cluster) {
   return codec::parse_term(cluster.dcs().peek(cluster.scope(), keys::term)->value).number;
 }
 

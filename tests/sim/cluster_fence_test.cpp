@@ -1,14 +1,14 @@
 // Simulates whole clusters in a synchronous mode whose leader dies, freezes or loses a link.
 #include "cluster_bench.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
 
 namespace {
 
-SimCluster::Options fenced_options(std::string_view mode, std::size_t nodes = 3) {
+Simulation::Options fenced_options(std::string_view mode, std::size_t nodes = 3) {
   auto chosen = options(65);
   chosen.nodes = nodes;
   chosen.synchronous_mode = mode == "strict" ? "on" : mode;

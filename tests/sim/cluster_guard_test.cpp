@@ -55,13 +55,13 @@ TEST_CASE(
 
 TEST_CASE("cluster: a frozen leader whose kernel answers is replaced, and ends when it wakes up") {
   // Agent, guard and server stop and continue together, as with `docker pause`.
-  const auto freeze = [](SimCluster& cluster, Duration how_long) {
+  const auto freeze = [](Simulation& cluster, Duration how_long) {
     const auto old = *cluster.leader();
     cluster.server(old).hang(how_long);
     cluster.suspend_host(old, how_long);
     return old;
   };
-  const auto wakes_up_harmless = [](SimCluster& cluster, std::size_t old) {
+  const auto wakes_up_harmless = [](Simulation& cluster, std::size_t old) {
     REQUIRE(cluster.world().run_until([&] { return !cluster.suspended(old); }, 60s));
     CHECK(cluster.world().run_until([&] { return !cluster.server(old).writable(); }, 200ms));
     CHECK_MESSAGE(cluster.run_until_healthy(60s), cluster.unhealthy());
@@ -168,7 +168,7 @@ TEST_CASE("cluster: a primary that has lost its guard keeps its watchdog alive")
   };
   auto chosen = options(13);
   chosen.nodes = 1;
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   Device device(cluster.world());
   cluster.watchdog = &device;
   cluster.start_all();
@@ -193,7 +193,7 @@ TEST_CASE("cluster: an agent switches off the watchdog that its killed predecess
   };
   auto chosen = options(13);
   chosen.nodes = 1;
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   Device device;
   cluster.watchdog = &device;
   cluster.start_all();
@@ -228,7 +228,7 @@ TEST_CASE("cluster: a primary that loses the store ends before its watchdog rese
   auto chosen = options(15);
   chosen.nodes = 1;
   chosen.failsafe = false;
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   Device device(cluster.world());
   cluster.watchdog = &device;
   cluster.start_all();
@@ -260,7 +260,7 @@ TEST_CASE(
     "it over") {
   auto chosen = options(14);
   chosen.failsafe = false;
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   cluster.restart_after = 0s;
   cluster.start_all();
   REQUIRE(cluster.run_until_healthy(30s));

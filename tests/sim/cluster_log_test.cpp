@@ -9,7 +9,7 @@ namespace {
 // Collects the lines that would alarm an operator: warnings, errors, and advice that can lose data.
 class AlarmingLines {
  public:
-  explicit AlarmingLines(SimCluster& cluster) : world_(cluster.world()) {
+  explicit AlarmingLines(Simulation& cluster) : world_(cluster.world()) {
     world_.trace_to([this](std::string_view line) {
       // Unlike a real agent, a simulated one reports a position that can be 20 ms old.
       if (line.find("Another server streams") != line.npos) return;
@@ -33,7 +33,7 @@ class AlarmingLines {
 // Collects the agents' lines at level INFO, without the heartbeats that repeat a line.
 class InfoLines {
  public:
-  explicit InfoLines(SimCluster& cluster) : world_(cluster.world()) {
+  explicit InfoLines(Simulation& cluster) : world_(cluster.world()) {
     world_.trace_to([this](std::string_view line) {
       const auto at = line.find("INFO ");
       if (at == line.npos) return;
@@ -57,12 +57,12 @@ class InfoLines {
   std::set<std::string> idle_;
 };
 
-std::string change_between(SimCluster& cluster, std::size_t from, std::size_t to) {
+std::string change_between(Simulation& cluster, std::size_t from, std::size_t to) {
   return fmt::format(
       "the leader has changed from {} to {}, ", cluster.name(from), cluster.name(to));
 }
 
-void run_routine_operations(SimCluster& cluster) {
+void run_routine_operations(Simulation& cluster) {
   const auto settle = [&] {
     cluster.world().run_for(cluster.options().timing.loop_wait + 7s);
     REQUIRE(cluster.run_until_healthy(60s));
@@ -106,7 +106,7 @@ TEST_CASE("routine operations log no warning, no error and no destructive advice
       chosen.timing = timing;
       chosen.synchronous_mode = mode;
       chosen.commit_interval = 1s;
-      SimCluster cluster(chosen);
+      Simulation cluster(chosen);
       AlarmingLines alarming(cluster);
 
       run_routine_operations(cluster);

@@ -1,8 +1,8 @@
 // Simulates whole clusters whose store fails or loses keys.
 #include "cluster_bench.hpp"
+#include "model/keys.hpp"
+#include "runtime/cluster_store.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/cluster_store.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
@@ -163,7 +163,7 @@ TEST_CASE("cluster: a store that refuses the lock is not asked without a pause")
 TEST_CASE("cluster: the primary stays even if the store ends every session") {
   auto chosen = options(8);
   chosen.timing = Timing{.ttl = 30s, .loop_wait = 10s, .retry_timeout = 10s};
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   cluster.start_all();
   REQUIRE(cluster.run_until_healthy(60s));
   const auto promotions = cluster.promotions();
@@ -367,7 +367,7 @@ TEST_CASE("cluster: after a loss of the store newer data are not replaced withou
 TEST_CASE("cluster: a standby that failed first does not lead in a restored store") {
   auto chosen = options(21);
   chosen.synchronous_mode = "on";
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   auto& world = cluster.world();
   cluster.restart_after = 0s;
   cluster.start_all();
@@ -451,7 +451,7 @@ TEST_CASE(
     "cluster: a member keeps its commits if another one led without them in a restored store") {
   auto chosen = options(22);
   chosen.synchronous_mode = "on";
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   auto& world = cluster.world();
   cluster.restart_after = 0s;
   cluster.start_all();

@@ -8,7 +8,7 @@ using namespace spilo;
 using namespace spilo::test;
 
 TEST_CASE("cluster: a primary that was cut off in a pause gets no second one beside it") {
-  SimCluster cluster(options(11));
+  Simulation cluster(options(11));
   cluster.start_all();
   REQUIRE(cluster.run_until_healthy(30s));
   cluster.world().run_for(10s);

@@ -1,7 +1,7 @@
 // Simulates whole clusters with silence_timeout. `spilo-sim --fence` adds random faults to these.
 #include "cluster_bench.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

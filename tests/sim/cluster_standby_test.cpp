@@ -10,7 +10,7 @@ TEST_CASE(
     "demoted again") {
   auto chosen = options(11);
   chosen.standby = true;
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   auto& world = cluster.world();
   const auto follows = [&](Duration at_most) {
     return world.run_until([&] { return cluster.standby_leader().has_value(); }, at_most);
@@ -72,7 +72,7 @@ TEST_CASE("cluster: a promotion after a time as a standby cluster starts an unus
   auto chosen = options(12);
   chosen.standby = true;
   chosen.commit_interval = 0s;
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   auto& world = cluster.world();
   const auto outside = json::Value::object().set("host", cluster.outside().name());
   const auto newest = [&] { return cluster.server(*cluster.leader()).data().timeline(); };
@@ -96,7 +96,7 @@ TEST_CASE("cluster: a demoted site gets no primary if its volumes are mounted la
   auto chosen = options(14);
   chosen.standby = true;
   chosen.commit_interval = 0s;
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   auto& world = cluster.world();
   const auto follows = [&] {
     return world.run_until([&] { return cluster.standby_leader().has_value(); }, 120s);
@@ -134,7 +134,7 @@ TEST_CASE("cluster: a demoted site gets no primary if its volumes are mounted la
 TEST_CASE("cluster: a primary does not stop if the external server cannot be followed") {
   auto chosen = options(13);
   chosen.standby = true;
-  SimCluster cluster(chosen);
+  Simulation cluster(chosen);
   auto& world = cluster.world();
   cluster.start_all();
   REQUIRE(world.run_until([&] { return cluster.standby_leader().has_value(); }, 60s));

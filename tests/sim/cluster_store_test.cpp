@@ -1,11 +1,11 @@
-#include "spilo/runtime/cluster_store.hpp"
+#include "runtime/cluster_store.hpp"
 
 #include <doctest/doctest.h>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/testing/sim_dcs.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 #include "support/run_simulated.hpp"
+#include "testing/world/sim_dcs.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;

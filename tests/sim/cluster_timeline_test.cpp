@@ -8,20 +8,20 @@ using namespace spilo::test;
 
 namespace {
 
-SimCluster::Options strict(std::uint64_t seed, const char* mode) {
+Simulation::Options strict(std::uint64_t seed, const char* mode) {
   auto chosen = options(seed);
   chosen.synchronous_mode = mode;
   chosen.synchronous_mode_strict = true;
   return chosen;
 }
 
-void power_off_all(SimCluster& cluster) {
+void power_off_all(Simulation& cluster) {
   cluster.restart_after = 0s;
   for (std::size_t host = 0; host < cluster.size(); ++host) cluster.kill_host(host);
 }
 
 // All machines lose power. Only the leader comes back, begins a timeline, and is lost again. Then the other machines start.
-std::size_t lose_leader_on_its_own_timeline(SimCluster& cluster) {
+std::size_t lose_leader_on_its_own_timeline(Simulation& cluster) {
   auto& world = cluster.world();
   world.run_for(15s);
   const auto leader = cluster.leader().value();
@@ -38,7 +38,7 @@ std::size_t lose_leader_on_its_own_timeline(SimCluster& cluster) {
   return leader;
 }
 
-void check_heals(SimCluster& cluster) {
+void check_heals(Simulation& cluster) {
   cluster.heal();
   CHECK_MESSAGE(cluster.run_until_healthy(2min), cluster.unhealthy());
   check_clean(cluster);

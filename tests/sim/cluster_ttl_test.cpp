@@ -7,7 +7,7 @@ using namespace spilo::test;
 namespace {
 
 // As on etcd, Consul and ZooKeeper, another ttl opens another session.
-SimCluster::Options with_fixed_sessions(std::uint64_t seed) {
+Simulation::Options with_fixed_sessions(std::uint64_t seed) {
   auto chosen = options(seed);
   chosen.store_ttl_is_fixed = true;
   return chosen;

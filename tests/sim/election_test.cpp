@@ -6,8 +6,8 @@
 #include <memory>
 #include <vector>
 
-#include "spilo/testing/sim_dcs.hpp"
 #include "support/effort.hpp"
+#include "testing/world/sim_dcs.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;

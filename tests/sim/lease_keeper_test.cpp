@@ -1,12 +1,12 @@
 // Tests when the lease keeper renews a session, and what happens if the answer is lost.
-#include "spilo/runtime/lease_keeper.hpp"
+#include "runtime/lease_keeper.hpp"
 
 #include <doctest/doctest.h>
 
 #include <boost/asio/co_spawn.hpp>
 #include <vector>
 
-#include "spilo/testing/sim_dcs.hpp"
+#include "testing/world/sim_dcs.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;

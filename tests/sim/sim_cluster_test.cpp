@@ -1,14 +1,14 @@
 // Simulates whole clusters. Tests one event at a time that the random runs combine: new leaders,
 // crashed agents, and requests of an operator.
 #include "cluster_bench.hpp"
+#include "model/keys.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/keys.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
 
 TEST_CASE("cluster: three empty nodes become one primary and two standbys") {
-  SimCluster cluster(options(1));
+  Simulation cluster(options(1));
   cluster.start_all();
   CHECK_MESSAGE(cluster.run_until_healthy(30s), cluster.unhealthy());
   const auto promotions = cluster.promotions();
@@ -70,7 +70,7 @@ TEST_CASE(
 }
 
 TEST_CASE("cluster: the lines that readers of Patroni's logs look for") {
-  SimCluster cluster(options(15));
+  Simulation cluster(options(15));
   std::string log;
   cluster.world().trace_to([&log](std::string_view line) { (log += line) += '\n'; });
   cluster.start_all();

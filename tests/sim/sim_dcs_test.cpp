@@ -1,4 +1,4 @@
-#include "spilo/testing/sim_dcs.hpp"
+#include "testing/world/sim_dcs.hpp"
 
 #include <doctest/doctest.h>
 

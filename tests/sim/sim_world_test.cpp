@@ -1,4 +1,4 @@
-#include "spilo/testing/sim_world.hpp"
+#include "testing/world/sim_world.hpp"
 
 #include <doctest/doctest.h>
 
@@ -12,7 +12,7 @@
 #include <boost/asio/use_awaitable.hpp>
 #include <stdexcept>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;

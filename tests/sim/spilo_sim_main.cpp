@@ -16,8 +16,8 @@
 #include <thread>
 #include <vector>
 
-#include "spilo/testing/sim_swarm.hpp"
 #include "testing/schedules/fence_schedule.hpp"
+#include "testing/schedules/sim_swarm.hpp"
 #include "testing/schedules/zone_schedule.hpp"
 
 using namespace spilo;

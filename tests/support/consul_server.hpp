@@ -15,7 +15,7 @@
 #include <string_view>
 #include <vector>
 
-#include "spilo/net/http.hpp"
+#include "net/http.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/run.hpp"
 #include "support/server_cluster.hpp"

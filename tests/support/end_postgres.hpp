@@ -10,7 +10,7 @@
 #include <fstream>
 #include <string>
 
-#include "spilo/guard/end_server.hpp"
+#include "guard/end_server.hpp"
 #include "support/child.hpp"
 
 namespace spilo::test {

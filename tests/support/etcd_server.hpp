@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/net/http.hpp"
+#include "net/http.hpp"
 #include "support/server_cluster.hpp"
 
 namespace spilo::test {

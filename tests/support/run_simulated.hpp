@@ -7,7 +7,7 @@
 #include <optional>
 #include <utility>
 
-#include "spilo/testing/sim_world.hpp"
+#include "testing/world/sim_world.hpp"
 
 namespace spilo::test {
 

@@ -2,8 +2,8 @@
 // may create a cluster.
 #include <doctest/doctest.h>
 
+#include "model/keys.hpp"
 #include "rows.hpp"
-#include "spilo/model/keys.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;

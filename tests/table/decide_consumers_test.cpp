@@ -1,8 +1,8 @@
 // Table tests of a node's decisions: what protects the consumers of logical slots.
 #include <doctest/doctest.h>
 
+#include "model/codec.hpp"
 #include "slot_cases.hpp"
-#include "spilo/model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;

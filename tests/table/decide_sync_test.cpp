@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 #include "sync_cases.hpp"
 
 using namespace spilo;

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/ha/machine.hpp"
+#include "ha/machine.hpp"
 
 namespace spilo::tables {
 

@@ -1,7 +1,7 @@
 // Tests a standby cluster that keeps commits which its external server lacks.
+#include "model/codec.hpp"
 #include "old_grant_cases.hpp"
 #include "rows.hpp"
-#include "spilo/model/codec.hpp"
 #include "standby_cases.hpp"
 
 using namespace spilo;

@@ -2,8 +2,8 @@
 // members may still reach the store.
 #include <doctest/doctest.h>
 
+#include "model/codec.hpp"
 #include "rows.hpp"
-#include "spilo/model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;

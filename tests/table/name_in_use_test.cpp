@@ -153,27 +153,24 @@ TEST_CASE("an agent uses its name only if no key with this name can belong to an
 TEST_CASE("only an agent's own answer shows that it runs") {
   struct Answer {
     const char* sentence;
-    int status;
     const char* body;
     bool is_there;
   };
   const Answer rows[] = {
-      {"an agent of that name", 200, R"({"patroni": {"scope": "demo", "name": "n1"}})", true},
-      {"the address belongs to another node", 200, R"({"patroni": {"name": "n2"}})", false},
-      {"Patroni before 3.1 has no name in it", 503, R"({"patroni": {"scope": "demo"}})", true},
-      {"all connections of an agent are in use", 503, "", true},
-      {"a proxy that does not reach the agent", 502, "<html>Bad Gateway</html>", false},
-      {"one that says so in JSON", 503, R"({"error": "no upstream"})", false},
-      {"one that says nothing", 504, "", false},
-      {"one that answers with a list", 200, "[]", false},
+      {"an agent of that name", R"({"patroni": {"scope": "demo", "name": "n1"}})", true},
+      {"the address belongs to another node", R"({"patroni": {"name": "n2"}})", false},
+      {"Patroni before 3.1 has no name in it", R"({"patroni": {"scope": "demo"}})", true},
+      {"a proxy that does not reach the agent", "<html>Bad Gateway</html>", false},
+      {"one that says so in JSON", R"({"error": "no upstream"})", false},
+      {"one that says nothing", "", false},
+      {"one that answers with a list", "[]", false},
   };
   for (const auto& row : rows) {
     CAPTURE(std::string(row.sentence));
-    CHECK(ha::is_agent_named(NodeName("n1"), row.status, row.body) == row.is_there);
+    CHECK(ha::is_agent_named(NodeName("n1"), row.body) == row.is_there);
   }
-  CHECK(ha::is_agent_named(NodeName("n1"), 200, rows[0].body, Scope("demo")));
-  CHECK_FALSE(ha::is_agent_named(NodeName("n1"), 200, rows[0].body, Scope("other")));
-  CHECK_FALSE(ha::is_agent_named(NodeName("n1"), 503, "", Scope("demo")));
+  CHECK(ha::is_agent_named(NodeName("n1"), rows[0].body, Scope("demo")));
+  CHECK_FALSE(ha::is_agent_named(NodeName("n1"), rows[0].body, Scope("other")));
 }
 
 TEST_CASE("a server belongs to no earlier agent if the machine has booted since") {

@@ -4,9 +4,9 @@
 #include <algorithm>
 #include <variant>
 
+#include "model/codec.hpp"
 #include "old_grant_cases.hpp"
 #include "rows.hpp"
-#include "spilo/model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;

@@ -1,6 +1,6 @@
 // The order of candidates with the same WAL, and what a replica publishes for it.
+#include "model/codec.hpp"
 #include "slot_cases.hpp"
-#include "spilo/model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;

@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 #include "sync_cases.hpp"
 
 using namespace spilo;

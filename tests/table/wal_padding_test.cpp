@@ -4,7 +4,7 @@
 #include <doctest/doctest.h>
 
 #include "last_leader_cases.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;

@@ -111,7 +111,7 @@ def upward_uses(sources: Sources) -> Iterator[str]:
 def wrong_includes(texts: Sources) -> Iterator[str]:
     for file, text in texts.items():
         for folder, header in re.findall(
-            r'^#include "(?!spilo/|core/|model/)(\w+)/(\w+)\.hpp"', text, re.MULTILINE
+            r'^#include "(?!spilo/|core/|model/|ha/)(\w+)/(\w+)\.hpp"', text, re.MULTILINE
         ):
             if FOLDERS.index(folder) > FOLDERS.index(folder_of(file)) or (
                 header == "parts" and folder != folder_of(file)

@@ -20,7 +20,7 @@ mapfile -t runtime < <(find libspilo -path '*/runtime/*.?pp')
 mapfile -t products < <(find libspilo backends cli examples -name '*.?pp' -not -path '*/testing/*')
 mapfile -t installed < <(find libspilo backends cli -name '*.?pp' -not -path '*/testing/*')
 mapfile -t core < <(find libspilo -name '*.?pp')
-mapfile -t public < <(find libspilo/include backends/*/include -name '*.hpp')
+mapfile -t public < <(find libspilo/include -name '*.hpp')
 mapfile -t library < <(find libspilo backends -name '*.?pp')
 mapfile -t pages < <(find README.md libspilo backends cli examples tests -name '*.md')
 mapfile -t all < <(find libspilo backends cli examples tests -name '*.?pp')
@@ -31,7 +31,7 @@ rule "the pure layers touch no Asio, thread, clock, chance, file or environment"
 rule "ports include nothing of Asio but awaitable, any_io_executor and any_completion_handler" \
   'include <boost/asio/(awaitable_|[b-z]|any_[a-bd-h])' "${ports[@]}"
 rule "runtime names no adapter, no hands, no REST, no network" \
-  'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes|pg|rest|net|config|testing)/' "${runtime[@]}"
+  'include "(spilo/)?(etcd|sqlite|zookeeper|consul|kubernetes|pg|rest|net|config|testing)/' "${runtime[@]}"
 mapfile -t below_control < <(find libspilo backends -name '*.?pp' -not -path '*/control/*' -not -path '*/front/*' -not -path '*/status_page/*')
 rule "only the front door, the status page and spiloctl use control" 'include "control/' "${below_control[@]}"
 rule "the pure layers include only each other" \
@@ -39,18 +39,15 @@ rule "the pure layers include only each other" \
 rule "runtime knows the machine only through ports" 'include "os/' "${runtime[@]}"
 rule "a private header is included by its path below libspilo/src" 'include "\.\./(.*libspilo/src/)' "${all[@]}"
 rule "the library includes nothing of spiloctl" 'include "cli/' "${library[@]}"
-rule "the library includes no adapter" 'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes)/' "${core[@]}"
-rule "no product includes the test doubles" 'include "spilo/testing/(sim_|checkers|rng)' "${installed[@]}"
+rule "the library includes no adapter" 'include "(etcd|sqlite|zookeeper|consul|kubernetes)/' "${core[@]}"
+rule "no product includes the test doubles" 'include "(spilo/testing/sim_|testing/(world|checkers|schedules)/)' "${installed[@]}"
 rule "no public header shows Beast, Boost.JSON, libpq, SQLite, yaml-cpp, OpenSSL or ZooKeeper" \
   'include <(boost/(beast|json)|libpq|sqlite3|yaml-cpp|openssl|zookeeper)' "${public[@]}"
+rule "an installed header includes no private one" '#include "([^s]|s[^p])' "${public[@]}"
 rule "the headers of the front door include only each other and the standard library" \
-  '#include (<[^>]*[./]|"spilo/(config|core|ha|model|net|node|pg|ports|rest|runtime)/|"spilo/open_store)' libspilo/include/spilo/*.hpp
+  '#include (<[^>]*[./]|"spilo/(config|core|node|ports|runtime)/|"spilo/open_store)' libspilo/include/spilo/{agent,client,election,expected,version}.hpp
 rule "the introductory examples use only the front door" \
-  'include ["<](boost/|spilo/([a-z]+/|open_store))' examples/embedding/{.,lock_demo,watch_leader}/*.cpp
-mapfile -t outside_common < <(find examples -name '*.?pp' -not -path 'examples/common/*')
-private=$(find libspilo/src libspilo/src/pg -mindepth 1 -maxdepth 1 -type d -not -name os -printf '%f|')
-rule "a product includes private headers only from os/, or through examples/common/library" \
-  "include [\"<](${private%|})/.*\.hpp" "${outside_common[@]}"
+  'include ("|<boost/|<spilo/([a-z]+/|open_store))' examples/embedding/{.,lock_demo,watch_leader}/*.cpp
 rule "coroutines are not spawned detached: their exceptions would vanish" 'asio::detached|[( ,]detached\)' "${products[@]}"
 rule "no product sleeps" 'sleep_for|this_thread|[^_a-z]u?sleep\(' "${products[@]}"
 rule "no aggregate temporary beside co_await (g++ 12 destroys it twice)" \
@@ -87,16 +84,11 @@ rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybod
 tests/tidy/links.py "${pages[@]}" || bad=1
 tests/tidy/ha_structure.py . || bad=1
 tests/tidy/pg_structure.py . || bad=1
-unmarked=$(grep -LPz '\A(/// \\file\n)?///? (Front door|Advanced API|For authors of stores and tests|Internal)[.:]' "${public[@]}" libspilo/include/spilo/*.h)
-if [ -n "$unmarked" ]; then
-  printf 'an installed header begins with "// Front door.", "// Advanced API.", "// For authors of stores and tests." or "// Internal.":\n%s\n\n' "$unmarked"
+for header in "${public[@]}" libspilo/include/spilo/*.h; do
+  grep -qF "| \`${header#libspilo/include/}\` |" libspilo/include/spilo/README.md && continue
+  printf 'libspilo/include/spilo/README.md has a row for each installed header, but none for %s\n\n' "$header"
   bad=1
-fi
-internal=$(grep -lPz '\A(/// \\file\n)?///? Internal[.:]' "${public[@]}" | wc -l)
-if [ "$internal" -gt 67 ]; then
-  printf 'a new internal header belongs below src/, because an installed one can never be removed\n\n'
-  bad=1
-fi
+done
 for folder in tests/*/; do
   grep -qF "| \`$(basename "$folder")\` |" tests/README.md && continue
   printf 'tests/README.md has a row for each folder, but none for %s\n\n' "$folder"

@@ -1,4 +1,4 @@
-#include "spilo/runtime/cancellation.hpp"
+#include "runtime/cancellation.hpp"
 
 #include <doctest/doctest.h>
 
@@ -9,7 +9,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 
-#include "spilo/runtime/call_set.hpp"
+#include "runtime/call_set.hpp"
 
 using namespace spilo;
 using namespace std::chrono_literals;

@@ -7,8 +7,8 @@
 #include <cmath>
 #include <string>
 
+#include "runtime/with_deadline.hpp"
 #include "spilo/runtime/system_clock.hpp"
-#include "spilo/runtime/with_deadline.hpp"
 
 using namespace spilo;
 using namespace std::chrono_literals;

@@ -1,11 +1,11 @@
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 #include <doctest/doctest.h>
 
 #include <random>
 
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/cluster_store.hpp"
+#include "model/keys.hpp"
+#include "runtime/cluster_store.hpp"
 #include "unit/parsed.hpp"
 
 using namespace spilo;
@@ -16,7 +16,7 @@ TEST_CASE("a member reads back as it was written, byte for byte") {
       R"({"conn_url":"postgres://10.0.0.2:5432/postgres","api_url":"http://10.0.0.2:8008/patroni","state":"running","role":"replica","version":"4.1.4","tags":{"clonefrom":true},"xlog_location":67395656,"replay_lsn":67395656,"receive_lsn":67395656,"replication_state":"streaming","timeline":5})",
       R"({"conn_url":"postgres://[::1]:5432/postgres","api_url":"https://[::1]:8008/patroni","state":"running","role":"primary","version":"4.1.4","checkpoint_after_promote":false,"tags":{"nofailover":false,"failover_priority":2,"z":[1,"a"],"a":""},"pending_restart":true,"pending_restart_reason":{"max_connections":{"old_value":"100","new_value":"200"}},"xlog_location":1,"timeline":4294967295,"scheduled_restart":{"schedule":"2026-01-02T03:04:05+00:00","postmaster_start_time":"x"},"pause":true})",
       R"({"conn_url":"","api_url":"","state":"running","role":"replica","version":"4.1.4","home":"1.2@3"})",
-      R"({"conn_url":"","api_url":"","state":"running","role":"primary","version":"4.1.4","sync_problem":"x","disk_problem":"y","unconfirmed":true,"disk_low":true,"unguarded":true,"read_failed":true,"repeats_promotion":true,"branched_early":true,"reaches":["b","c"]})",
+      R"({"conn_url":"","api_url":"","state":"running","role":"primary","version":"4.1.4","sync_problem":"x","disk_problem":"y","unconfirmed":true,"disk_low":true,"unguarded":true,"read_failed":true,"branched_early":true,"reaches":["b","c"]})",
       R"({"conn_url":"","api_url":"","state":"running","role":"primary","version":"4.1.4","backup":{"last":1,"type":"full"}})",
       R"({"conn_url":"","api_url":"","state":"stopped","role":"uninitialized","version":"4.1.4"})",
   };

@@ -1,6 +1,8 @@
 // Spellings that Patroni reads, and that libspilo reads in the same way.
 #include "config_texts.hpp"
 
+#include "config/node_options.hpp"
+
 using namespace spilo;
 using namespace spilo::config;
 using namespace spilo::test;
@@ -44,7 +46,7 @@ TEST_CASE("config: a log file of size 0 is never replaced") {
 TEST_CASE("config: a relative hba_file begins at config_dir") {
   const auto parameter = [](const char* more) {
     return loaded(replaced("  listen: 127", std::string(more) + "\n  listen: 127"))
-        .postgresql.parameters.get_string("hba_file");
+        .node->postgresql.parameters.get_string("hba_file");
   };
   CHECK(parameter("  parameters: {hba_file: own.conf}") == "/tmp/data/own.conf");
   CHECK(parameter("  config_dir: /etc/pg\n  parameters: {hba_file: own.conf}") ==
@@ -52,7 +54,7 @@ TEST_CASE("config: a relative hba_file begins at config_dir") {
   CHECK(parameter("  parameters: {hba_file: /own.conf}") == "/own.conf");
   const auto config =
       loaded(replaced("  listen: 127", "  parameters_replica: {ident_file: own}\n  listen: 127"));
-  const auto* of_role = config.postgresql.local_document.find("parameters_replica");
+  const auto* of_role = config.node->postgresql.local_document.find("parameters_replica");
   REQUIRE(of_role != nullptr);
   CHECK(of_role->get_string("ident_file") == "/tmp/data/own");
 }

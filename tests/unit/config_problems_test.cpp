@@ -3,6 +3,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "config/node_options.hpp"
 #include "config_texts.hpp"
 #include "support/mounted_file.hpp"
 
@@ -13,15 +14,15 @@ using namespace std::chrono_literals;
 
 TEST_CASE("config: the zone comes from `site` or from its variable") {
   const auto with = [](const std::string& zone) { return std::string(least) + "site: " + zone; };
-  CHECK(loaded(least).identity.zone.empty());
-  CHECK(loaded(with("eu-1a")).identity.zone == "eu-1a");
-  CHECK(loaded(with("''")).identity.zone.empty());
-  CHECK(loaded(with("2")).identity.zone == "2");
+  CHECK(loaded(least).node->identity.zone.empty());
+  CHECK(loaded(with("eu-1a")).node->identity.zone == "eu-1a");
+  CHECK(loaded(with("''")).node->identity.zone.empty());
+  CHECK(loaded(with("2")).node->identity.zone == "2");
   CHECK(shown(load_text(with("2")).problems) == "");
-  CHECK(loaded(with("a"), {{"PATRONI_SITE", "b"}}).identity.zone == "b");
-  CHECK(loaded(least, {{"PATRONI_SITE", "b"}, {"SPILO_SITE", "c"}}).identity.zone == "c");
+  CHECK(loaded(with("a"), {{"PATRONI_SITE", "b"}}).node->identity.zone == "b");
+  CHECK(loaded(least, {{"PATRONI_SITE", "b"}, {"SPILO_SITE", "c"}}).node->identity.zone == "c");
   // A Pod without the topology label gets an empty variable.
-  CHECK(loaded(with("a"), {{"PATRONI_SITE", ""}}).identity.zone == "a");
+  CHECK(loaded(with("a"), {{"PATRONI_SITE", ""}}).node->identity.zone == "a");
 
   for (const char* bad : {"[a]", "no", "'a,b'", "' a'", R"("a\r")"}) {
     CAPTURE(bad);
@@ -394,7 +395,7 @@ TEST_CASE("config: settings without an effect are warnings") {
 TEST_CASE("config: an unreadable failsafe_mode does not switch failsafe mode off") {
   const auto config =
       loaded(replaced("name: n1", "name: n1\nbootstrap: {dcs: {failsafe_mode: maybe}}"));
-  CHECK(config.identity.bootstrap_dcs.find("failsafe_mode") == nullptr);
+  CHECK(config.node->identity.bootstrap_dcs.find("failsafe_mode") == nullptr);
 }
 
 TEST_CASE("config: quoted values mean the same as in Patroni") {
@@ -407,12 +408,12 @@ TEST_CASE("config: quoted values mean the same as in Patroni") {
   const auto& etcd = std::get<EtcdSection>(config.store.section);
   CHECK(etcd.endpoints == std::vector<std::string>{"http://h:2380"});
   CHECK(etcd.use_proxies);
-  CHECK_FALSE(config.identity.tags.nofailover);
-  CHECK(config.identity.tags.nosync);
-  CHECK(config.identity.tags.failover_priority == 2);
+  CHECK_FALSE(config.node->identity.tags.nofailover);
+  CHECK(config.node->identity.tags.nosync);
+  CHECK(config.node->identity.tags.failover_priority == 2);
   // Tags are published as the user has written them. Only the text "false" is published as a
   // boolean, because Patroni would treat this text as true.
-  CHECK(json::dump(published_tags(config.identity.tags)) ==
+  CHECK(json::dump(published_tags(config.node->identity.tags)) ==
         R"({"nofailover":false,"nosync":"yes","failover_priority":"2"})");
 }
 
@@ -426,8 +427,8 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
                     0700);
   auto config = loaded(least);
   std::get<SqliteSection>(config.store.section).path = directory.path() + "/store.db";
-  config.postgresql.bin_dir = bin;
-  config.postgresql.data_dir = directory.path() + "/data";
+  config.node->postgresql.bin_dir = bin;
+  config.node->postgresql.data_dir = directory.path() + "/data";
   ValidateOptions options;
   options.ignore_listen_ports = true;
   const auto check = [&] {
@@ -443,12 +444,12 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
   };
   CHECK(check() == "");
 
-  fs::create_directory(config.postgresql.data_dir);
-  fs::permissions(config.postgresql.data_dir, fs::perms::owner_all);
+  fs::create_directory(config.node->postgresql.data_dir);
+  fs::permissions(config.node->postgresql.data_dir, fs::perms::owner_all);
   CHECK(check() == "");
   directory.write("data/notes.txt", "x");
   CHECK(check().find("is not empty and is no data directory of PostgreSQL") != std::string::npos);
-  fs::create_directories(config.postgresql.data_dir + "/15/main/global");
+  fs::create_directories(config.node->postgresql.data_dir + "/15/main/global");
   directory.write("data/15/main/PG_VERSION", "15\n");
   directory.write("data/15/main/global/pg_control", "");
   CHECK(check().find("/data/15/main is one, set data_dir to it") != std::string::npos);
@@ -459,11 +460,11 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
   CHECK(check() == "");
   // Root may check a configuration whose data directory belongs to another user.
   if (::geteuid() == 0) {
-    REQUIRE(::chown(config.postgresql.data_dir.c_str(), 65534, 65534) == 0);
+    REQUIRE(::chown(config.node->postgresql.data_dir.c_str(), 65534, 65534) == 0);
     CHECK(check() == "");
-    REQUIRE(::chown(config.postgresql.data_dir.c_str(), 0, 0) == 0);
+    REQUIRE(::chown(config.node->postgresql.data_dir.c_str(), 0, 0) == 0);
   }
-  fs::permissions(config.postgresql.data_dir, fs::perms::all);
+  fs::permissions(config.node->postgresql.data_dir, fs::perms::all);
   CHECK(check() == "");  // the agent corrects it
 
   fs::remove(bin + "/initdb");
@@ -487,10 +488,10 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
   REQUIRE(::listen(holder, 1) == 0);
   REQUIRE(::getsockname(holder, reinterpret_cast<sockaddr*>(&address), &size) == 0);
   options.ignore_listen_ports = false;
-  config.postgresql.port = ntohs(address.sin_port);
-  config.restapi.listen.port = config.postgresql.port;
+  config.node->postgresql.port = ntohs(address.sin_port);
+  config.restapi.listen.port = config.node->postgresql.port;
   const auto taken = check();
-  CHECK(taken.find("restapi.listen: port " + std::to_string(config.postgresql.port) +
+  CHECK(taken.find("restapi.listen: port " + std::to_string(config.node->postgresql.port) +
                    " on 127.0.0.1 is taken by another program") != std::string::npos);
   CHECK(taken.find("postgresql.listen: port") != std::string::npos);
   // A port is not reported as taken if this node's own PostgreSQL uses it.
@@ -505,7 +506,7 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
 TEST_CASE("validate: the version of PostgreSQL, scripts, and the system's tools") {
   const Directory directory;
   auto config = loaded(least);
-  config.postgresql.bin_dir = directory.path();
+  config.node->postgresql.bin_dir = directory.path();
   ValidateOptions options;
   options.ignore_listen_ports = true;
   const auto says = [&](const std::string& text) {
@@ -522,9 +523,10 @@ TEST_CASE("validate: the version of PostgreSQL, scripts, and the system's tools"
   CHECK_FALSE(says(" is too "));
 
   const auto script = directory.path() + "/my script";
-  config.postgresql.callbacks["on_start"] = config.postgresql.pre_promote = "'" + script + "' now";
-  config.postgresql.parameters = json::Value::object();
-  config.postgresql.parameters.set("archive_command", "'" + script + "' %p");
+  config.node->postgresql.callbacks["on_start"] = config.node->postgresql.pre_promote =
+      "'" + script + "' now";
+  config.node->postgresql.parameters = json::Value::object();
+  config.node->postgresql.parameters.set("archive_command", "'" + script + "' %p");
   for (const auto& [text, problem] :
        {std::pair("#!/bin/sh\r\ntrue\r\n", "Windows line ends"),
         {"#!/usr/bin/env sh\r\n", "Windows line ends"},

@@ -1,5 +1,6 @@
 #include <random>
 
+#include "config/node_options.hpp"
 #include "config_texts.hpp"
 
 using namespace spilo;
@@ -12,15 +13,15 @@ TEST_CASE("config: the smallest configuration of a node, and its defaults") {
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
   CHECK(shown(result.problems) == "");
   const auto& config = *result.config;
-  CHECK(config.identity.node == NodeName("n1"));
-  CHECK(config.identity.scope == Scope("batman"));
-  CHECK(config.identity.conn_url == "postgres://127.0.0.1:5432/postgres");
-  CHECK(config.identity.api_url == "http://127.0.0.1:8008/patroni");
-  CHECK_FALSE(config.identity.can_bootstrap);
-  CHECK(config.identity.timing == Timing{10s, 2s, 4s});
-  CHECK(json::dump(config.identity.bootstrap_dcs) ==
+  CHECK(config.node->identity.node == NodeName("n1"));
+  CHECK(config.node->identity.scope == Scope("batman"));
+  CHECK(config.node->identity.conn_url == "postgres://127.0.0.1:5432/postgres");
+  CHECK(config.node->identity.api_url == "http://127.0.0.1:8008/patroni");
+  CHECK_FALSE(config.node->identity.can_bootstrap);
+  CHECK(config.node->identity.timing == Timing{10s, 2s, 4s});
+  CHECK(json::dump(config.node->identity.bootstrap_dcs) ==
         R"({"ttl":10,"loop_wait":2,"retry_timeout":4})");
-  CHECK(config.identity.use_pg_rewind);
+  CHECK(config.node->identity.use_pg_rewind);
   CHECK(config.store.name_space == "service");
   CHECK(section_name(config.store.section) == "sqlite");
   CHECK(std::get<SqliteSection>(config.store.section).path == "/tmp/store.db");
@@ -29,9 +30,9 @@ TEST_CASE("config: the smallest configuration of a node, and its defaults") {
   CHECK(config.guard);
   CHECK(config.watchdog.mode == spilo::config::WatchdogOptions::Mode::automatic);
   CHECK(config.log.level == LogLevel::info);
-  CHECK(config.postgresql.data_dir == "/tmp/data");
-  CHECK(config.postgresql.connect_address == "127.0.0.1:5432");
-  CHECK(config.postgresql.superuser.username == "postgres");
+  CHECK(config.node->postgresql.data_dir == "/tmp/data");
+  CHECK(config.node->postgresql.connect_address == "127.0.0.1:5432");
+  CHECK(config.node->postgresql.superuser.username == "postgres");
 }
 
 TEST_CASE("config: the routers' account and the times of the hold") {
@@ -41,11 +42,11 @@ TEST_CASE("config: the routers' account and the times of the hold") {
     return load_text(
         text.replace(text.find(accounts), accounts.size(), before + accounts + inside));
   };
-  CHECK(with("", "").config.value().postgresql.router.username == "");
+  CHECK(with("", "").config.value().node->postgresql.router.username == "");
 
   const auto named = with("  drain_timeout: 500ms\n", "    router: {password: p}\n");
   REQUIRE(shown(named.problems) == "");
-  CHECK(named.config->postgresql.router.username == "spilo_router");
+  CHECK(named.config->node->postgresql.router.username == "spilo_router");
 
   CHECK_FALSE(with("", "    router: {username: postgres}\n").config.has_value());
   for (const char* line :
@@ -151,15 +152,15 @@ x-common: &c {a: 1}
   CHECK(etcd.username == "patroni");
   CHECK(etcd.password == "etcdpass");
   CHECK(etcd.tls.ca_file == "/etc/ssl/etcd-ca.crt");
-  CHECK(config.identity.timing == Timing{30s, 10s, 10s});
-  CHECK(config.identity.can_bootstrap);
-  CHECK(config.identity.conn_url == "postgres://10.0.0.1:5433/app");
-  CHECK(config.identity.api_url == "https://10.0.0.1:8008/patroni");
-  CHECK(config.identity.tags.failover_priority == 2);
-  CHECK(config.identity.tags.clonefrom);
-  CHECK_FALSE(config.identity.use_pg_rewind);
-  CHECK(config.identity.bootstrap_dcs.find_path("postgresql.parameters.archive_mode")->as_bool() ==
-        true);
+  CHECK(config.node->identity.timing == Timing{30s, 10s, 10s});
+  CHECK(config.node->identity.can_bootstrap);
+  CHECK(config.node->identity.conn_url == "postgres://10.0.0.1:5433/app");
+  CHECK(config.node->identity.api_url == "https://10.0.0.1:8008/patroni");
+  CHECK(config.node->identity.tags.failover_priority == 2);
+  CHECK(config.node->identity.tags.clonefrom);
+  CHECK_FALSE(config.node->identity.use_pg_rewind);
+  CHECK(config.node->identity.bootstrap_dcs.find_path("postgresql.parameters.archive_mode")
+            ->as_bool() == true);
   CHECK(config.restapi.username == "admin");
   CHECK(config.restapi.verify_client == VerifyClient::optional);
   CHECK(config.restapi.allowlist == std::vector<std::string>{"10.0.0.0/8", "ops.example.org"});
@@ -177,7 +178,7 @@ x-common: &c {a: 1}
   CHECK_FALSE(config.guard);
   CHECK(config.watchdog.mode == spilo::config::WatchdogOptions::Mode::off);
   CHECK(config.watchdog.safety_margin_s == -1);
-  const auto& pg = config.postgresql;
+  const auto& pg = config.node->postgresql;
   CHECK(pg.listen == "127.0.0.1,10.0.0.1");
   CHECK(pg.port == 5433);
   CHECK(pg.bin_name.at("postgres") == "postgres15");
@@ -223,7 +224,7 @@ postgresql:
   before_stop: /drain
   pg_hba_replica: [local all all trust]
 )");
-  const auto& pg = config.postgresql;
+  const auto& pg = config.node->postgresql;
   CHECK(pg.bootstrap_method.command == "/restore --fast");
   CHECK(pg.bootstrap_method.keep_existing_recovery_conf);
   CHECK(pg.bootstrap_method.arguments == CommandOptions{{"stanza", "main"}});
@@ -236,10 +237,10 @@ postgresql:
   CHECK(pg.basebackup == CommandOptions{{"max-rate", "100M"}});
   CHECK(pg.pre_promote == "/may-lead");
   CHECK(pg.before_stop == "/drain");
-  CHECK(config.identity.proxy_url == "postgres://10.0.0.9:6432/postgres");
-  CHECK(config.identity.can_bootstrap);
-  CHECK(config.identity.custom_bootstrap);
-  CHECK(config.identity.copies_without_leader == true);
+  CHECK(config.node->identity.proxy_url == "postgres://10.0.0.9:6432/postgres");
+  CHECK(config.node->identity.can_bootstrap);
+  CHECK(config.node->identity.custom_bootstrap);
+  CHECK(config.node->identity.copies_without_leader == true);
 }
 
 TEST_CASE(
@@ -259,14 +260,14 @@ postgresql:
   create_replica_methods: [wal_g, barman, basebackup]
   wal_g: {threads: 4}
 )");
-  const auto& methods = config.postgresql.replica_methods;
+  const auto& methods = config.node->postgresql.replica_methods;
   REQUIRE(methods.size() == 3);
   CHECK(methods[0].command == "wal_g");
   CHECK(methods[0].arguments == CommandOptions{{"threads", "4"}});
   CHECK(methods[1].command == "barman");
   CHECK(methods[2].command.empty());
-  CHECK(config.postgresql.bootstrap_method == DirectoryMethod());
-  CHECK_FALSE(config.identity.custom_bootstrap);
+  CHECK(config.node->postgresql.bootstrap_method == DirectoryMethod());
+  CHECK_FALSE(config.node->identity.custom_bootstrap);
   CHECK(config.restapi.server_tokens == "original");
   CHECK(config.log == LogOptions());
 }
@@ -286,9 +287,9 @@ postgresql:
   CHECK(config.restapi.username == "admin");
   CHECK(config.restapi.password == "se:cret");
   CHECK(config.ctl.username == "admin");
-  CHECK(config.postgresql.superuser.username == "su");
-  CHECK(config.postgresql.replication.password == "x");
-  CHECK(config.postgresql.data_dir == fs::current_path().string() + "/data");
+  CHECK(config.node->postgresql.superuser.username == "su");
+  CHECK(config.node->postgresql.replication.password == "x");
+  CHECK(config.node->postgresql.data_dir == fs::current_path().string() + "/data");
   CHECK(std::get<ZookeeperSection>(config.store.section).hosts ==
         std::vector<std::string>{"z1:2181", "z2:2182"});
 }
@@ -315,16 +316,16 @@ TEST_CASE("config: variables win over the file, and SPILO_ wins over PATRONI_") 
   const auto result = load_text(least, environment);
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
   const auto& config = *result.config;
-  CHECK(config.identity.node == NodeName("spilo-name"));
-  CHECK(config.identity.scope == Scope("batman"));
+  CHECK(config.node->identity.node == NodeName("spilo-name"));
+  CHECK(config.node->identity.scope == Scope("batman"));
   CHECK(config.store.name_space == "x");
   CHECK(config.restapi.allowlist == std::vector<std::string>{"10.0.0.1", "10.0.0.2"});
   CHECK(config.restapi.http_extra_headers.size() == 2);
   CHECK(config.restapi.username == "u");
   CHECK(config.restapi.password == "p");
-  CHECK(config.postgresql.superuser.username == "postgres");
-  CHECK(config.postgresql.superuser.password == "0123");
-  CHECK(config.postgresql.bin_name.at("pg_ctl") == "ctl");
+  CHECK(config.node->postgresql.superuser.username == "postgres");
+  CHECK(config.node->postgresql.superuser.password == "0123");
+  CHECK(config.node->postgresql.bin_name.at("pg_ctl") == "ctl");
   CHECK(config.log.level == LogLevel::error);
   CHECK_FALSE(config.guard);
   CHECK(std::get<SqliteSection>(config.store.section).path == "/srv/db");
@@ -388,12 +389,12 @@ TEST_CASE("config: from the environment alone") {
   const auto whole =
       load({}, {{"PATRONI_CONFIGURATION", std::string(least)}, {"PATRONI_NAME", "ignored"}});
   REQUIRE(whole.config.has_value());
-  CHECK(whole.config->identity.node == NodeName("n1"));
+  CHECK(whole.config->node->identity.node == NodeName("n1"));
   // A missing configuration file is only a warning if the environment has all settings: the command
   // line of a container image can name a file that does not exist.
   const auto missing = load({"/nowhere/node.yml"}, pieces);
   REQUIRE_MESSAGE(missing.config.has_value(), shown(missing.problems));
-  CHECK(missing.config->identity.scope == Scope("s"));
+  CHECK(missing.config->node->identity.scope == Scope("s"));
   CHECK(
       shown(missing.problems) ==
       "node.yml: warning: does not exist; the configuration is taken from the environment alone\n");
@@ -417,7 +418,7 @@ TEST_CASE(
   const Environment credentials = {{"CREDENTIALS_DIRECTORY", directory.path()}};
   auto result = load({file}, credentials);
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
-  CHECK(result.config->postgresql.superuser.password == "s3cret");
+  CHECK(result.config->node->postgresql.superuser.password == "s3cret");
   CHECK(result.problems.empty());
 
   result = load({file},
@@ -425,8 +426,8 @@ TEST_CASE(
                  {"SPILO_REPLICATION_PASSWORD_FILE", open},
                  {"SPILO_SUPERUSER_PASSWORD", "direct"}});
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
-  CHECK(result.config->postgresql.superuser.password == "direct");
-  CHECK(result.config->postgresql.replication.password == "x");
+  CHECK(result.config->node->postgresql.superuser.password == "direct");
+  CHECK(result.config->node->postgresql.replication.password == "x");
   CHECK(shown(result.problems).find("can be read by every user") != std::string::npos);
 
   for (const auto& [name, message] :
@@ -460,7 +461,7 @@ TEST_CASE(
   directory.write("30-ignored.txt", "name: n3\n");
   const auto result = load({directory.path()}, {});
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
-  CHECK(result.config->identity.node == NodeName("n2"));
+  CHECK(result.config->node->identity.node == NodeName("n2"));
   CHECK(section_name(result.config->store.section) == "etcd3");
   CHECK(result.config->restapi.listen.port == 8008);
   directory.write("40-bad.yml", "nmae: x\n");
@@ -508,8 +509,8 @@ TEST_CASE("config: mutated files never throw and never load silently wrong") {
       continue;
     }
     ++good;
-    CHECK_FALSE(result.config->identity.node.empty());
-    CHECK_FALSE(result.config->postgresql.data_dir.empty());
+    CHECK_FALSE(result.config->node->identity.node.empty());
+    CHECK_FALSE(result.config->node->postgresql.data_dir.empty());
   }
   CHECK(good > 5);
 }

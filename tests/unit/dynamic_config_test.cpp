@@ -1,9 +1,9 @@
-#include "spilo/model/dynamic_config.hpp"
+#include "model/dynamic_config.hpp"
 
 #include <doctest/doctest.h>
 
-#include "spilo/model/postgresql_section.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/postgresql_section.hpp"
+#include "model/spelling.hpp"
 #include "unit/parsed.hpp"
 
 using namespace spilo;

@@ -1,10 +1,10 @@
-#include "spilo/config/edit.hpp"
+#include "config/edit.hpp"
 
 #include <doctest/doctest.h>
 
 #include <random>
 
-#include "spilo/config/yaml.hpp"
+#include "config/yaml.hpp"
 
 using namespace spilo;
 using namespace spilo::config;

@@ -1,4 +1,4 @@
-#include "spilo/runtime/file_system.hpp"
+#include "runtime/file_system.hpp"
 
 #include <doctest/doctest.h>
 

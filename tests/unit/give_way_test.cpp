@@ -1,4 +1,4 @@
-#include "spilo/pg/give_way.hpp"
+#include "pg/site/give_way.hpp"
 
 #include <doctest/doctest.h>
 

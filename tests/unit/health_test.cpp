@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/rest/status_json.hpp"
+#include "model/codec.hpp"
+#include "rest/status_json.hpp"
 
 using namespace spilo;
 using namespace spilo::rest;

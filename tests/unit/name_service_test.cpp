@@ -4,8 +4,8 @@
 
 #include <boost/asio/io_context.hpp>
 
+#include "net/http_peers.hpp"
 #include "pg/base/probe.hpp"
-#include "spilo/net/http_peers.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/fixed_server.hpp"
 #include "support/host_names.hpp"

@@ -3,8 +3,8 @@
 
 #include <cstring>
 
-#include "spilo/pg/control_file.hpp"
-#include "spilo/pg/rejoin.hpp"
+#include "pg/datadir/control_file.hpp"
+#include "pg/rejoin/rejoin.hpp"
 
 using namespace spilo;
 using namespace spilo::pg;

@@ -130,7 +130,6 @@ TEST_CASE("facts about the cluster count only in the directory that they were wr
   memory.failsafe = {{NodeName("n2"), "http://10.0.0.2:8008/patroni"}};
   memory.servers_of_pause = {{NodeName("n2"), "postgres://10.0.0.2:5432/postgres"}};
   memory.promoted_in_pause = NodeName("n2");
-  memory.refused_after_pause = {NodeName("n2")};
   CHECK(read_cluster_memory(options) == ClusterMemory{});
   REQUIRE(write_files({cluster_memory_file(options, memory)}).has_value());
   CHECK(read_cluster_memory(options) == memory);

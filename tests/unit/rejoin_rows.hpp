@@ -6,7 +6,7 @@
 #include <functional>
 #include <vector>
 
-#include "spilo/pg/rejoin.hpp"
+#include "pg/rejoin/rejoin.hpp"
 
 namespace spilo::rejoin_rows {
 

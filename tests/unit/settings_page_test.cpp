@@ -9,15 +9,16 @@
 #include <string>
 #include <vector>
 
+#include "config/node_options.hpp"
+#include "config/sample.hpp"
 #include "config/sources.hpp"
 #include "config/store_settings.hpp"
+#include "config/yaml.hpp"
 #include "config_texts.hpp"
 #include "model/cluster_settings.hpp"
-#include "spilo/config/sample.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/setting_places.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/dynamic_config.hpp"
+#include "model/setting_places.hpp"
+#include "model/spelling.hpp"
 
 using namespace spilo;
 using config::default_value;
@@ -132,7 +133,7 @@ TEST_CASE("settings: a default on the page is what a node uses") {
     auto result = config::load({node, directory.write("2.yml", setting)}, {});
     REQUIRE_MESSAGE(result.config.has_value(), test::shown(result.problems));
     result.config->document = json::Value();
-    result.config->postgresql.local_document = json::Value();
+    result.config->node->postgresql.local_document = json::Value();
     return *result.config;
   };
   const auto usual = with("x-nothing: 1\n");
@@ -217,15 +218,15 @@ TEST_CASE("settings: the sample configuration loads, also with all defaults that
   CHECK((same.config->ctl == usual.config->ctl));
   CHECK((same.config->watchdog == usual.config->watchdog));
   CHECK((same.config->log == usual.config->log));
-  CHECK(same.config->identity.timing == usual.config->identity.timing);
+  CHECK(same.config->node->identity.timing == usual.config->node->identity.timing);
 }
 
 TEST_CASE("settings: each sample has its own passwords, and those of old samples get a warning") {
   const auto one = test::loaded(config::sample_config("node1", "/usr/bin"));
   const auto other = test::loaded(config::sample_config("node1", "/usr/bin"));
   CHECK(one.restapi.password != other.restapi.password);
-  CHECK(one.postgresql.superuser.password != other.postgresql.superuser.password);
-  CHECK(one.postgresql.replication.password != other.postgresql.replication.password);
+  CHECK(one.node->postgresql.superuser.password != other.node->postgresql.superuser.password);
+  CHECK(one.node->postgresql.replication.password != other.node->postgresql.replication.password);
 
   const auto old = test::load_text(
       test::replaced("username: postgres", "username: postgres, password: change-me-too"));

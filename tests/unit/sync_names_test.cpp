@@ -1,4 +1,4 @@
-#include "spilo/model/sync_names.hpp"
+#include "model/sync_names.hpp"
 
 #include <doctest/doctest.h>
 

@@ -8,8 +8,8 @@
 
 #include "config_texts.hpp"
 #include "pg/base/files.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "pg/upgrade/workspace.hpp"
-#include "spilo/pg/control_file.hpp"
 
 namespace spilo::test {
 

@@ -1,4 +1,4 @@
-#include "spilo/config/yaml.hpp"
+#include "config/yaml.hpp"
 
 #include <doctest/doctest.h>
 

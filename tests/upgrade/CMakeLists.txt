@@ -8,13 +8,12 @@ function(spilo_upgrade_test name script argument commit cost)
 endfunction()
 
 # Upgrades a cluster of a release to this build.
-foreach(commit fb188440 b4a4e7db c28971da)
+foreach(commit fb188440 b4a4e7db c28971da 05f38def)
   foreach(store etcd sqlite)
     spilo_upgrade_test(upgrade_${store}_${commit} upgrade_test.sh ${store} ${commit} 300)
   endforeach()
 endforeach()
 
-# Failovers of a cluster in which one node has an agent of a release, or Patroni.
-spilo_upgrade_test(upgrade_mixed_fb188440 mixed_test.sh unfenced fb188440 100)
-spilo_upgrade_test(upgrade_mixed_b4a4e7db mixed_test.sh fenced b4a4e7db 100)
+# Failovers of a cluster in which one node has an agent of the oldest release that may run beside this one, or Patroni.
+spilo_upgrade_test(upgrade_mixed_05f38def mixed_test.sh fenced 05f38def 100)
 spilo_upgrade_test(upgrade_mixed_patroni mixed_test.sh patroni "" 100)

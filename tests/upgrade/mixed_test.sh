@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# mixed_test.sh BIN fenced|unfenced|patroni CACHE_DIR [COMMIT]: failovers in a synchronous mode, while n1 has an agent of that release, or Patroni.
+# mixed_test.sh BIN fenced|patroni CACHE_DIR [COMMIT]: failovers in a synchronous mode, while n1 has an agent of that release, or Patroni.
 # Unless that agent fences its standby, no node may revoke a lock. released_programs.sh explains CACHE_DIR and the exit status 77.
 set -uo pipefail
 BIN=$1 STORE=etcd neighbour=$2
 here=$(cd "$(dirname "$0")" && pwd)
 case $2 in
-  fenced | unfenced)
+  fenced)
     old=$("$here/released_programs.sh" "$3" "$4") || exit
     TTL=10 RETRY_TIMEOUT=4 mode=quorum role=quorum
     start_n1() { BIN=$old node_start n1; }
@@ -16,7 +16,7 @@ case $2 in
     source "$here/../integration/scenarios/patroni.sh"
     start_n1() { patroni_start n1; }
     ;;
-  *) echo "mixed_test.sh: the second argument is '$2', but must be fenced, unfenced or patroni" >&2; exit 2 ;;
+  *) echo "mixed_test.sh: the second argument is '$2', but must be fenced or patroni" >&2; exit 2 ;;
 esac
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"

@@ -9,8 +9,8 @@
 #include <string>
 #include <vector>
 
-#include "spilo/consul/consul_store.hpp"
-#include "spilo/net/server_choice.hpp"
+#include "consul/src/consul_store.hpp"
+#include "net/server_choice.hpp"
 
 using namespace spilo;
 using namespace spilo::consul;

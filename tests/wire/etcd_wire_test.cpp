@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/etcd/etcd_store.hpp"
+#include "etcd/src/etcd_store.hpp"
 
 using namespace spilo;
 using namespace spilo::etcd;

@@ -1,8 +1,8 @@
 // Follows many clusters with a limited number of blocking queries. Private.
 #pragma once
 
+#include "consul_store.hpp"
 #include "ports/feed.hpp"
-#include "spilo/consul/consul_store.hpp"
 
 namespace spilo::consul {
 

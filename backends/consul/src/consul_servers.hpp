@@ -6,9 +6,9 @@
 #include <string_view>
 #include <vector>
 
+#include "consul_store.hpp"
 #include "consul_wire.hpp"
-#include "spilo/consul/consul_store.hpp"
-#include "spilo/net/server_choice.hpp"
+#include "net/server_choice.hpp"
 
 namespace spilo::consul {
 

@@ -1,4 +1,4 @@
-#include "spilo/consul/consul_store.hpp"
+#include "consul_store.hpp"
 
 #include <fmt/format.h>
 

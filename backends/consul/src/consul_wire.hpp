@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "spilo/core/base64.hpp"
+#include "core/base64.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/ports/dcs.hpp"

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "../../open_store/src/cluster_names.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::consul {

@@ -1,4 +1,4 @@
-#include "spilo/consul/service_registration.hpp"
+#include "service_registration.hpp"
 
 #include <fmt/format.h>
 
@@ -7,10 +7,10 @@
 #include <optional>
 
 #include "consul_wire.hpp"
+#include "net/server_choice.hpp"
+#include "runtime/signal.hpp"
+#include "runtime/with_deadline.hpp"
 #include "service_wire.hpp"
-#include "spilo/net/server_choice.hpp"
-#include "spilo/runtime/signal.hpp"
-#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::consul {
 namespace asio = boost::asio;

@@ -4,7 +4,7 @@
 #include <string>
 #include <string_view>
 
-#include "spilo/consul/service_registration.hpp"
+#include "service_registration.hpp"
 
 namespace spilo::consul::wire {
 

@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::consul {

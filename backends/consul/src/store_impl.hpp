@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "consul_servers.hpp"
-#include "spilo/consul/consul_store.hpp"
+#include "consul_store.hpp"
 
 namespace spilo::consul {
 

@@ -1,8 +1,8 @@
 // Follows many clusters through one stream, which has a watch for each of them. Private.
 #pragma once
 
+#include "etcd_store.hpp"
 #include "ports/feed.hpp"
-#include "spilo/etcd/etcd_store.hpp"
 
 namespace spilo::etcd {
 

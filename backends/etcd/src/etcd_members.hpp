@@ -11,9 +11,9 @@
 #include <vector>
 
 #include "answer_times.hpp"
+#include "etcd_store.hpp"
 #include "etcd_wire.hpp"
-#include "spilo/etcd/etcd_store.hpp"
-#include "spilo/net/server_choice.hpp"
+#include "net/server_choice.hpp"
 
 namespace spilo::etcd {
 

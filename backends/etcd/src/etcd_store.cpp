@@ -1,4 +1,4 @@
-#include "spilo/etcd/etcd_store.hpp"
+#include "etcd_store.hpp"
 
 #include <fmt/format.h>
 
@@ -10,8 +10,8 @@
 
 #include "../../open_store/src/cluster_names.hpp"
 #include "etcd_members.hpp"
+#include "runtime/with_deadline.hpp"
 #include "session_lease.hpp"
-#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::etcd {
 namespace asio = boost::asio;

@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "spilo/core/base64.hpp"
+#include "core/base64.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/ports/dcs.hpp"

@@ -9,7 +9,7 @@
 #include "etcd_members.hpp"
 #include "race.hpp"
 #include "runtime/is_cancelled.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::etcd {
 

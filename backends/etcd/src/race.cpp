@@ -4,7 +4,7 @@
 #include <boost/asio/use_awaitable.hpp>
 
 #include "runtime/is_cancelled.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::etcd {
 namespace asio = boost::asio;

@@ -5,8 +5,8 @@
 #include <exception>
 #include <memory>
 
+#include "runtime/call_set.hpp"
 #include "spilo/ports/clock.hpp"
-#include "spilo/runtime/call_set.hpp"
 
 namespace spilo::etcd {
 

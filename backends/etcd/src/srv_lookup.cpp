@@ -23,7 +23,7 @@
 #include <string_view>
 #include <utility>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::etcd {
 namespace asio = boost::asio;

@@ -1,4 +1,4 @@
-#include "spilo/kubernetes/access.hpp"
+#include "access.hpp"
 
 #include <fmt/format.h>
 
@@ -8,9 +8,9 @@
 #include <sstream>
 #include <utility>
 
+#include "config/yaml.hpp"
+#include "core/base64.hpp"
 #include "files.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/core/base64.hpp"
 
 namespace spilo::kubernetes {
 namespace {

@@ -5,9 +5,9 @@
 #include <memory>
 #include <string>
 
+#include "access.hpp"
 #include "os/file_descriptor.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/kubernetes/access.hpp"
 
 namespace spilo::kubernetes {
 

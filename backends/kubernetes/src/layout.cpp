@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 
 namespace spilo::kubernetes {
 namespace {

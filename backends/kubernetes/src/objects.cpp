@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "../../open_store/src/cluster_names.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::kubernetes {

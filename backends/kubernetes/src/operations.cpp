@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::kubernetes {

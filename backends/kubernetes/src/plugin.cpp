@@ -12,12 +12,12 @@
 #include <cstring>
 #include <vector>
 
+#include "model/codec.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
 #include "os/spawn.hpp"
+#include "runtime/with_deadline.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::kubernetes {
 namespace {

@@ -4,7 +4,7 @@
 #include <optional>
 #include <string>
 
-#include "spilo/kubernetes/access.hpp"
+#include "access.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/ports/clock.hpp"
 

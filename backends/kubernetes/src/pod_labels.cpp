@@ -5,8 +5,8 @@
 #include <optional>
 #include <utility>
 
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/signal.hpp"
+#include "model/keys.hpp"
+#include "runtime/signal.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::kubernetes {

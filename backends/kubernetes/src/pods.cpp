@@ -2,8 +2,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::kubernetes {

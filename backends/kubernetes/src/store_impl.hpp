@@ -11,9 +11,9 @@
 
 #include "../../record/client.hpp"
 #include "api.hpp"
+#include "kubernetes_store.hpp"
 #include "layout.hpp"
-#include "spilo/kubernetes/kubernetes_store.hpp"
-#include "spilo/net/server_choice.hpp"
+#include "net/server_choice.hpp"
 
 namespace spilo::kubernetes {
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 
 namespace spilo {
 

@@ -17,13 +17,9 @@ using Open = Result<OpenedStore>(any_io_executor executor,
                                  const StoreRequest& request);
 
 // backends/CMakeLists.txt defines SPILO_STORES as a list with SPILO_STORE(name) for each store. The
-// function that opens the store is in backends/NAME/open.cpp. In the library spilo_stores the
-// reference to it is weak: its address is null unless the program has linked that store.
-#ifdef SPILO_NEEDS_ALL_STORES
-#define SPILO_STORE(name) extern "C" Open* const spilo_store_##name;
-#else
+// function that opens the store is in backends/NAME/open.cpp. The reference to it is weak: its
+// address is null unless the program has linked that store.
 #define SPILO_STORE(name) extern "C" [[gnu::weak]] Open* const spilo_store_##name;
-#endif
 SPILO_STORES
 SPILO_STORE(plugins)
 #undef SPILO_STORE

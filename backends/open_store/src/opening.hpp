@@ -7,8 +7,8 @@
 #include <string_view>
 #include <vector>
 
+#include "net/http.hpp"
 #include "spilo/config/config.hpp"
-#include "spilo/net/http.hpp"
 
 namespace spilo {
 

@@ -1,4 +1,4 @@
-#include "spilo/sqlite/sqlite_store.hpp"
+#include "sqlite_store.hpp"
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -14,7 +14,7 @@
 
 #include "flusher.hpp"
 #include "lock_holder.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 #include "store_file.hpp"
 #include "wake.hpp"
 

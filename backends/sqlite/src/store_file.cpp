@@ -13,7 +13,7 @@
 
 #include "../../open_store/src/cluster_names.hpp"
 #include "flusher.hpp"
-#include "spilo/runtime/file_system.hpp"
+#include "runtime/file_system.hpp"
 
 namespace spilo::sqlite {
 namespace {

@@ -2,7 +2,7 @@
 
 #include <map>
 
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 #include "zk_tree.hpp"
 
 namespace spilo::zookeeper {

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "ports/feed.hpp"
-#include "spilo/zookeeper/zookeeper_store.hpp"
+#include "zookeeper_store.hpp"
 
 namespace spilo::zookeeper {
 

@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "os/forks.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::zookeeper {
 namespace asio = boost::asio;

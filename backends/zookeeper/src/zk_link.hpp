@@ -33,8 +33,8 @@
 
 #include "spilo/core/log.hpp"
 #include "spilo/ports/clock.hpp"
-#include "spilo/zookeeper/zookeeper_store.hpp"
 #include "zk_plan.hpp"
+#include "zookeeper_store.hpp"
 
 namespace spilo::zookeeper {
 

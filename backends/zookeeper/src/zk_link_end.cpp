@@ -11,7 +11,7 @@
 #include <string_view>
 #include <utility>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 #include "zk_link.hpp"
 
 namespace spilo::zookeeper {

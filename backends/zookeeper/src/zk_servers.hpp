@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "spilo/ports/clock.hpp"
-#include "spilo/zookeeper/zookeeper_store.hpp"
+#include "zookeeper_store.hpp"
 
 namespace spilo::zookeeper {
 

@@ -7,7 +7,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <utility>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 #include "zk_servers.hpp"
 
 namespace spilo::zookeeper {

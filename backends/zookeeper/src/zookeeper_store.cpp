@@ -1,4 +1,4 @@
-#include "spilo/zookeeper/zookeeper_store.hpp"
+#include "zookeeper_store.hpp"
 
 #include <fmt/format.h>
 

@@ -8,7 +8,7 @@
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
 #include "common/system/log.hpp"
-#include "spilo/config/yaml.hpp"
+#include "config/yaml.hpp"
 
 namespace appliance {
 namespace {

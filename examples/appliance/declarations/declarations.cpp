@@ -9,8 +9,8 @@
 #include <utility>
 
 #include "common/system/files.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/model/spelling.hpp"
+#include "config/yaml.hpp"
+#include "model/spelling.hpp"
 
 namespace appliance {
 namespace {

@@ -14,8 +14,8 @@
 #include "common/backup/settings.hpp"
 #include "common/library/config.hpp"
 
-#include "spilo/model/shell_word.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/shell_word.hpp"
+#include "model/spelling.hpp"
 
 namespace appliance {
 namespace {

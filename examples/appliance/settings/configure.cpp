@@ -13,9 +13,10 @@
 #include "appliance/settings/steps.hpp"
 #include "appliance/settings/variables.hpp"
 #include "common/postgres/data_directory.hpp"
-#include "spilo/config/sample.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/model/spelling.hpp"
+#include "config/node_options.hpp"
+#include "config/sample.hpp"
+#include "config/yaml.hpp"
+#include "model/spelling.hpp"
 
 namespace appliance {
 
@@ -327,7 +328,7 @@ void check_with_agent(Draft& draft) {
   const auto loaded = config::load({}, whole);
   // The agent has read the password, which can be in a file.
   if (loaded.config)
-    draft.out.backups.server.password = loaded.config->postgresql.superuser.password;
+    draft.out.backups.server.password = loaded.config->node->postgresql.superuser.password;
   for (const auto& problem : loaded.problems) {
     auto sentence = fmt::format("{} {}", problem.path, problem.message);
     auto name = std::string("configuration");

@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "appliance/settings/steps.hpp"
-#include "spilo/model/postgresql_section.hpp"
+#include "model/postgresql_section.hpp"
 
-#include "spilo/model/shell_word.hpp"
+#include "model/shell_word.hpp"
 
 namespace appliance {
 

@@ -7,9 +7,9 @@
 
 #include "appliance/settings/steps.hpp"
 #include "appliance/settings/variables.hpp"
-#include "spilo/config/sample.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/model/spelling.hpp"
+#include "config/sample.hpp"
+#include "config/yaml.hpp"
+#include "model/spelling.hpp"
 
 namespace appliance {
 

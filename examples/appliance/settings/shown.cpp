@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "appliance/settings/draft.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 namespace appliance {
 

@@ -6,7 +6,7 @@
 #include <initializer_list>
 #include <string_view>
 
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 namespace appliance {
 namespace {

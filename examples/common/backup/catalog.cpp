@@ -10,9 +10,9 @@
 
 #include "common/backup/archive.hpp"
 #include "common/system/process.hpp"
+#include "model/codec.hpp"
 #include "spilo/core/ids.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace appliance {
 namespace {

@@ -9,7 +9,7 @@
 #include "common/backup/tools.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
-#include "spilo/config/yaml.hpp"
+#include "config/yaml.hpp"
 
 namespace appliance {
 namespace {

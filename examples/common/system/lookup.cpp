@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <array>
 
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 namespace appliance {
 

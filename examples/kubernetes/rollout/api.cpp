@@ -9,7 +9,7 @@
 #include <fstream>
 #include <utility>
 
-#include "spilo/kubernetes/access.hpp"
+#include "kubernetes/src/access.hpp"
 #include "spilo/runtime/system_clock.hpp"
 
 namespace rollout {

@@ -4,7 +4,7 @@
 
 #include <utility>
 
-#include "spilo/model/dynamic_config.hpp"
+#include "model/dynamic_config.hpp"
 
 namespace rollout {
 

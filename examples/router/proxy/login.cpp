@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "spilo/core/base64.hpp"
+#include "core/base64.hpp"
 
 namespace router::proxy {
 namespace {

@@ -5,8 +5,8 @@
 #include <openssl/hmac.h>
 #include <openssl/rand.h>
 
+#include "core/base64.hpp"
 #include "proxy/wire.hpp"
-#include "spilo/core/base64.hpp"
 #include "system.hpp"
 
 namespace router::proxy {

@@ -1,5 +1,5 @@
 /// \file
-/// Front door: a member of a cluster inside your program. Link `spilo::agent`, and the store that
+/// A member of a cluster inside your program. Link `spilo::agent`, and the store that
 /// the node's file names, such as `spilo::etcd`.
 #pragma once
 

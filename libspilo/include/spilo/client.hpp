@@ -1,5 +1,5 @@
 /// \file
-/// Front door: shows and operates a cluster, as `spiloctl` does. Link `spilo::client` and the store
+/// Shows and operates a cluster, as `spiloctl` does. Link `spilo::client` and the store
 /// that the cluster uses, for example `spilo::etcd`.
 ///
 ///     const auto client = spilo::Client::from_file("/etc/spilo/n1.yml");

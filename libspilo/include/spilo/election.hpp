@@ -1,5 +1,5 @@
 /// \file
-/// Front door: leader election for any program, without PostgreSQL. Link `spilo::election` and a
+/// Leader election for any program, without PostgreSQL. Link `spilo::election` and a
 /// store, such as `spilo::sqlite`.
 #pragma once
 

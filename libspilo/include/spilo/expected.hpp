@@ -1,5 +1,5 @@
 /// \file
-/// Front door: what the calls of Client, Agent and LeaderElection return. Each of their headers
+/// What the calls of Client, Agent and LeaderElection return. Each of their headers
 /// includes this one.
 #pragma once
 

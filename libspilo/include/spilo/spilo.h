@@ -1,5 +1,5 @@
 /// \file
-/// Front door: the C interface (C99) to spilo::Client, spilo::Agent and spilo::LeaderElection. These
+/// The C interface (C99) to spilo::Client, spilo::Agent and spilo::LeaderElection. These
 /// classes describe each call in full. Link `spilo::c`, or use `pkg-config spilo-c`, or load
 /// `libspilo.so.1`. The library has all stores.
 ///

@@ -1,5 +1,5 @@
 /// \file
-/// For authors of stores and tests: the interface of a store plug-in (C99).
+/// The interface of a store plug-in (C99).
 ///
 /// A plug-in keeps *records*: bytes under a name, with a version. It reads a record, and writes it
 /// if it is unchanged. The library adds keys, leases, fencing tokens, watches, threads and timeouts.

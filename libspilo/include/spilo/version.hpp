@@ -1,9 +1,8 @@
-// Front door.
 // The version of libspilo. The build, the programs and the packages take it from the three numbers below.
 #pragma once
 
 #define SPILO_VERSION_MAJOR 0
-#define SPILO_VERSION_MINOR 4
+#define SPILO_VERSION_MINOR 5
 #define SPILO_VERSION_PATCH 0
 
 // For `#if`: version 1.2.3 is 10203.

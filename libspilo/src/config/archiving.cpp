@@ -7,9 +7,9 @@
 #include <cctype>
 #include <filesystem>
 
+#include "model/shell_word.hpp"
 #include "readers.hpp"
 #include "sources.hpp"
-#include "spilo/model/shell_word.hpp"
 
 namespace spilo::config {
 namespace {

@@ -1,4 +1,4 @@
-#include "spilo/config/edit.hpp"
+#include "config/edit.hpp"
 
 #include <fmt/format.h>
 
@@ -6,7 +6,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "spilo/config/yaml.hpp"
+#include "config/yaml.hpp"
 
 namespace spilo::config {
 namespace {

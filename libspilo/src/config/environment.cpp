@@ -4,12 +4,12 @@
 #include <algorithm>
 #include <array>
 
+#include "config/yaml.hpp"
+#include "model/dynamic_config.hpp"
+#include "model/setting_places.hpp"
+#include "model/spelling.hpp"
 #include "readers.hpp"
 #include "sources.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/setting_places.hpp"
-#include "spilo/model/spelling.hpp"
 #include "store_settings.hpp"
 
 namespace spilo::config {

@@ -1,4 +1,4 @@
-#include "spilo/config/installed_postgres.hpp"
+#include "config/installed_postgres.hpp"
 
 #include "model/supported_versions.hpp"
 #include "os/distribution.hpp"

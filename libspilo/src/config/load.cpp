@@ -6,22 +6,23 @@
 #include "address.hpp"
 #include "archiving.hpp"
 #include "client_certificate.hpp"
+#include "config/node_options.hpp"
 #include "example_passwords.hpp"
+#include "model/spelling.hpp"
 #include "odd_texts.hpp"
 #include "own_tags.hpp"
 #include "readers.hpp"
 #include "schema.hpp"
 #include "sources.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::config {
 namespace {
 
 void check_ports(const Config& config, Reporter& report) {
-  if (config.restapi.listen.port != 0 && config.restapi.listen.port == config.postgresql.port)
+  if (config.restapi.listen.port != 0 && config.restapi.listen.port == config.node->postgresql.port)
     report.error("restapi.listen",
                  fmt::format("must not use port {}, which postgresql.listen uses; give it another",
-                             config.postgresql.port));
+                             config.node->postgresql.port));
 }
 
 // Patroni, too, ignores a section `citus` without a group.
@@ -113,8 +114,9 @@ Loaded load(const std::vector<std::string>& paths,
     expand_backup_section(config.document, report);
     config.store = read_store(config.document, true, report, own_stores);
     config.restapi = read_rest(config.document, report);
-    config.postgresql = read_postgresql(config.document, report);
-    config.identity = read_identity(config.document, config.postgresql, config.restapi, report);
+    config.node->postgresql = read_postgresql(config.document, report);
+    config.node->identity =
+        read_identity(config.document, config.node->postgresql, config.restapi, report);
     pass_tags_to_server(config);
     config.guard = Section(config.document, "").flag("guard", true);
     config.watchdog = read_watchdog(config.document, report);

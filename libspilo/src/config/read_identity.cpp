@@ -3,14 +3,15 @@
 #include <algorithm>
 
 #include "address.hpp"
+#include "config/node_options.hpp"
+#include "model/codec.hpp"
+#include "model/dynamic_config.hpp"
 #include "model/known_tags.hpp"
+#include "model/setting_places.hpp"
+#include "model/spelling.hpp"
 #include "model/zone_name.hpp"
 #include "own_tags.hpp"
 #include "readers.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/setting_places.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::config {
 namespace {
@@ -179,10 +180,10 @@ json::Value first_config(const json::Value& document, Reporter& report) {
 }  // namespace
 
 void pass_tags_to_server(Config& config) {
-  const auto& tags = config.identity.tags;
-  config.postgresql.nosync = tags.nosync || tags.nostream;
-  config.postgresql.nostream = tags.nostream;
-  config.postgresql.nofailover = tags.nofailover;
+  const auto& tags = config.node->identity.tags;
+  config.node->postgresql.nosync = tags.nosync || tags.nostream;
+  config.node->postgresql.nostream = tags.nostream;
+  config.node->postgresql.nofailover = tags.nofailover;
 }
 
 std::vector<Problem> override_tags(Config& config, const json::Value& tags) {
@@ -196,8 +197,8 @@ std::vector<Problem> override_tags(Config& config, const json::Value& tags) {
   config.document.set("tags", all);
 
   Reporter report;
-  check_tags(all, config.identity.node.str(), report);
-  config.identity.tags = parse_tags(all);
+  check_tags(all, config.node->identity.node.str(), report);
+  config.node->identity.tags = parse_tags(all);
   pass_tags_to_server(config);
   return report.take();
 }

@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <array>
 
+#include "model/spelling.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::config {
 namespace {

@@ -2,8 +2,8 @@
 // for a new cluster in place of initdb.
 #include <fmt/format.h>
 
+#include "model/recovery_parameters.hpp"
 #include "readers.hpp"
-#include "spilo/model/recovery_parameters.hpp"
 
 namespace spilo::config {
 

@@ -6,9 +6,9 @@
 #include "address.hpp"
 #include "core/comma_list.hpp"
 #include "model/hold_times.hpp"
+#include "model/spelling.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::config {
 namespace {

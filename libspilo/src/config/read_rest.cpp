@@ -1,10 +1,10 @@
 #include <fmt/format.h>
 
 #include "address.hpp"
+#include "model/dynamic_config.hpp"
+#include "model/spelling.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::config {
 namespace {

@@ -8,8 +8,9 @@
 #include <string_view>
 #include <vector>
 
+#include "config/node_options.hpp"
+#include "model/written_values.hpp"
 #include "reporter.hpp"
-#include "spilo/model/written_values.hpp"
 
 namespace spilo::config {
 

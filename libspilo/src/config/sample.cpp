@@ -1,4 +1,4 @@
-#include "spilo/config/sample.hpp"
+#include "config/sample.hpp"
 
 #include <fmt/format.h>
 

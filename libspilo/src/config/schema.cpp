@@ -9,14 +9,14 @@
 
 #include "address.hpp"
 #include "core/comma_list.hpp"
+#include "model/dynamic_config.hpp"
+#include "model/postgresql_keys.hpp"
+#include "model/setting_places.hpp"
+#include "model/shared_parameters.hpp"
+#include "model/spelling.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"
 #include "sources.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/postgresql_keys.hpp"
-#include "spilo/model/setting_places.hpp"
-#include "spilo/model/shared_parameters.hpp"
-#include "spilo/model/spelling.hpp"
 #include "store_settings.hpp"
 
 namespace spilo::config {

@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
+#include "core/assert.hpp"
 #include "model/cluster_settings.hpp"
-#include "spilo/core/assert.hpp"
 #include "store_settings.hpp"
 
 namespace spilo::config {

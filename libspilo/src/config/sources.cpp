@@ -11,9 +11,9 @@
 #include <fstream>
 #include <iterator>
 
-#include "spilo/config/sample.hpp"
-#include "spilo/config/yaml.hpp"
-#include "spilo/model/spelling.hpp"
+#include "config/sample.hpp"
+#include "config/yaml.hpp"
+#include "model/spelling.hpp"
 
 namespace spilo::config {
 namespace {

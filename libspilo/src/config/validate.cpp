@@ -23,12 +23,13 @@
 #include <optional>
 
 #include "address.hpp"
+#include "config/installed_postgres.hpp"
+#include "config/node_options.hpp"
 #include "core/comma_list.hpp"
 #include "model/supported_versions.hpp"
 #include "os/kernel.hpp"
 #include "program_problems.hpp"
 #include "reporter.hpp"
-#include "spilo/config/installed_postgres.hpp"
 #include "store_settings.hpp"
 
 namespace spilo::config {
@@ -51,7 +52,7 @@ class Machine {
           "that owns the data directory, for example postgres");
     if (auto problem = kernel_problem(); !problem.empty()) report_.error("", std::move(problem));
     check_programs();
-    for (auto& problem : program_problems(config_.postgresql, options_.search_path))
+    for (auto& problem : program_problems(config_.node->postgresql, options_.search_path))
       report_.add_located(std::move(problem));
     check_data_dir();
     check_files();
@@ -62,10 +63,10 @@ class Machine {
  private:
   // ---- programs ----
   std::optional<std::string> find_program(const std::string& name) const {
-    const auto renamed = config_.postgresql.bin_name.find(name);
-    const auto& file = renamed == config_.postgresql.bin_name.end() ? name : renamed->second;
-    if (file.find('/') != std::string::npos || !config_.postgresql.bin_dir.empty()) {
-      const auto path = (fs::path(config_.postgresql.bin_dir) / file).string();
+    const auto renamed = config_.node->postgresql.bin_name.find(name);
+    const auto& file = renamed == config_.node->postgresql.bin_name.end() ? name : renamed->second;
+    if (file.find('/') != std::string::npos || !config_.node->postgresql.bin_dir.empty()) {
+      const auto path = (fs::path(config_.node->postgresql.bin_dir) / file).string();
       return ::access(path.c_str(), X_OK) == 0 ? std::optional(path) : std::nullopt;
     }
     for (std::string_view rest = options_.search_path; !rest.empty();) {
@@ -88,7 +89,7 @@ class Machine {
           fmt::format(
               "{}: not found in {}; {}",
               missing,
-              config_.postgresql.bin_dir.empty() ? "PATH" : config_.postgresql.bin_dir,
+              config_.node->postgresql.bin_dir.empty() ? "PATH" : config_.node->postgresql.bin_dir,
               installed.empty()
                   ? "install PostgreSQL, or set bin_dir to the directory of its programs"
                   : "set bin_dir to the directory of PostgreSQL's programs, here " + installed));
@@ -96,7 +97,7 @@ class Machine {
     if (const auto major = server_major())
       if (auto problem = postgres_version_problem(std::atoi(major->c_str())); !problem.empty())
         report_.error("postgresql.bin_dir", std::move(problem));
-    if (config_.identity.use_pg_rewind && missing.empty() && !find_program("pg_rewind"))
+    if (config_.node->identity.use_pg_rewind && missing.empty() && !find_program("pg_rewind"))
       report_.warning("postgresql.use_pg_rewind",
                       "pg_rewind is not installed: a diverged node is copied anew instead");
   }
@@ -147,7 +148,7 @@ class Machine {
 
   // ---- the data directory ----
   void check_data_dir() {
-    const std::string& dir = config_.postgresql.data_dir;
+    const std::string& dir = config_.node->postgresql.data_dir;
     const std::string path = "postgresql.data_dir";
     struct stat status {};
     if (::stat(dir.c_str(), &status) != 0) {
@@ -257,14 +258,15 @@ class Machine {
     if (!agent_runs())
       check_port("restapi.listen", config_.restapi.listen.host, config_.restapi.listen.port);
     if (server_runs()) return;  // this node's own server uses the port
-    for (const auto& host : split_list(config_.postgresql.listen))
-      check_port("postgresql.listen", host, config_.postgresql.port);
+    for (const auto& host : split_list(config_.node->postgresql.listen))
+      check_port("postgresql.listen", host, config_.node->postgresql.port);
   }
 
   // Whether this node's agent is running. A running agent holds the lock file beside the data
   // directory.
   bool agent_runs() const {
-    const int fd = ::open((config_.postgresql.data_dir + ".lock").c_str(), O_RDONLY | O_CLOEXEC);
+    const int fd =
+        ::open((config_.node->postgresql.data_dir + ".lock").c_str(), O_RDONLY | O_CLOEXEC);
     if (fd < 0) return false;
     const bool held = ::flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
     ::close(fd);
@@ -272,7 +274,7 @@ class Machine {
   }
 
   bool server_runs() const {
-    std::ifstream file(fs::path(config_.postgresql.data_dir) / "postmaster.pid");
+    std::ifstream file(fs::path(config_.node->postgresql.data_dir) / "postmaster.pid");
     int pid = 0;
     return file >> pid && pid > 0 && (::kill(pid, 0) == 0 || errno == EPERM);
   }

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cmath>
 
-#include "spilo/config/yaml.hpp"
+#include "config/yaml.hpp"
 #include "yaml_scalar.hpp"
 
 namespace spilo::config {

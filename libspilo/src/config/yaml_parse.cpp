@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <sstream>
 
-#include "spilo/config/yaml.hpp"
+#include "config/yaml.hpp"
 #include "yaml_mistake.hpp"
 #include "yaml_scalar.hpp"
 

@@ -1,4 +1,4 @@
-#include "spilo/core/assert.hpp"
+#include "core/assert.hpp"
 
 #include <cstdio>
 #include <cstdlib>

@@ -24,7 +24,6 @@ class Category final : public boost::system::error_category {
       case errc::unavailable:
         return "unavailable, nothing was done";
       case errc::ambiguous:
-        // Versions of spiloctl before 0.3.0 look for this text in a node's answer.
         return "no answer, it may or may not have been done";
       case errc::timed_out:
         return "the deadline passed";

@@ -10,7 +10,7 @@
 #include "control/handover/handover_checks.hpp"
 #include "control/handover/lost_commits.hpp"
 #include "control/handover/withdraw.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo {
 

@@ -5,8 +5,8 @@
 
 #include "client_impl.hpp"
 #include "model/cluster_document.hpp"
+#include "model/codec.hpp"
 #include "model/fitness.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::front {
 namespace {

@@ -1,8 +1,8 @@
 // Derives the role of an Agent from the node's status, which also shows each step between two roles.
 #pragma once
 
+#include "runtime/status_board.hpp"
 #include "spilo/agent.hpp"
-#include "spilo/runtime/status_board.hpp"
 
 namespace spilo::front {
 

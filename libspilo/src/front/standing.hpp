@@ -4,8 +4,8 @@
 
 #include <optional>
 
+#include "ha/times.hpp"
 #include "role.hpp"
-#include "spilo/ha/times.hpp"
 
 namespace spilo::front {
 

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
+#include "core/assert.hpp"
+#include "runtime/cluster_store.hpp"
 #include "single_feed.hpp"
 #include "spilo/client.hpp"
-#include "spilo/core/assert.hpp"
-#include "spilo/runtime/cluster_store.hpp"
 
 namespace spilo::front {
 namespace {

@@ -5,11 +5,11 @@
 #include <deque>
 #include <map>
 
+#include "model/cluster_view.hpp"
 #include "ports/feed.hpp"
-#include "spilo/model/cluster_view.hpp"
+#include "runtime/call_set.hpp"
+#include "runtime/signal.hpp"
 #include "spilo/open_store.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/signal.hpp"
 
 namespace spilo::front {
 

@@ -9,10 +9,10 @@
 #include <mutex>
 
 #include "bell.hpp"
+#include "core/assert.hpp"
 #include "os/forks.hpp"
 #include "quiet_thread.hpp"
-#include "spilo/core/assert.hpp"
-#include "spilo/runtime/call_set.hpp"
+#include "runtime/call_set.hpp"
 #include "spilo/runtime/system_clock.hpp"
 
 namespace spilo::front {

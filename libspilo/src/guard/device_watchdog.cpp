@@ -1,4 +1,4 @@
-#include "spilo/guard/device_watchdog.hpp"
+#include "guard/device_watchdog.hpp"
 
 #include <fcntl.h>
 #include <fmt/format.h>

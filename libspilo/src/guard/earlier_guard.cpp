@@ -1,4 +1,4 @@
-#include "spilo/guard/earlier_guard.hpp"
+#include "guard/earlier_guard.hpp"
 
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/steady_timer.hpp>

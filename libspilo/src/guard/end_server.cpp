@@ -1,4 +1,4 @@
-#include "spilo/guard/end_server.hpp"
+#include "guard/end_server.hpp"
 
 #include <dirent.h>
 #include <fcntl.h>

@@ -10,7 +10,7 @@
 #include <filesystem>
 #include <vector>
 
-#include "spilo/guard/process_guard.hpp"
+#include "guard/process_guard.hpp"
 
 // See guard/place.hpp. The address is null if no file of the program includes that header.
 extern "C" [[gnu::weak]] const char spilo_installed_header[];

@@ -27,7 +27,7 @@ constexpr std::int64_t deadline_at_once = 1;  // the deadline has passed at an u
 constexpr std::int64_t wake_never = INT64_MAX;
 
 // Special values of `listener`. Any other value is a process id.
-constexpr std::int32_t listener_untold = 0;  // agents before version 0.3.0 never tell it
+constexpr std::int32_t listener_untold = 0;  // the agent has not told it yet
 constexpr std::int32_t listener_none = -1;
 
 // Bits of `protection`: what the system has granted to the guard, so that it can act in time.

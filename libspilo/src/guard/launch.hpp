@@ -1,8 +1,8 @@
 // Starts the guard program.
 #pragma once
 
+#include "guard/process_guard.hpp"
 #include "link.hpp"
-#include "spilo/guard/process_guard.hpp"
 
 namespace spilo::guard {
 

@@ -12,8 +12,8 @@
 #include <cstdlib>
 #include <optional>
 
+#include "guard/end_server.hpp"
 #include "other_view.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace spilo::guard {
 namespace {

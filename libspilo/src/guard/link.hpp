@@ -9,10 +9,10 @@
 #include <utility>
 #include <vector>
 
+#include "guard/end_server.hpp"
 #include "guard_page.hpp"
 #include "os/file_descriptor.hpp"
 #include "spilo/core/time.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace spilo::guard {
 

@@ -1,4 +1,4 @@
-#include "spilo/guard/process_guard.hpp"
+#include "guard/process_guard.hpp"
 
 #include <fmt/format.h>
 #include <poll.h>
@@ -13,8 +13,8 @@
 #include <utility>
 #include <vector>
 
+#include "guard/end_server.hpp"
 #include "launch.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace spilo {
 namespace {

@@ -29,8 +29,8 @@
 #include <cstring>
 #include <initializer_list>
 
+#include "guard/end_server.hpp"
 #include "guard/guard_page.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace {
 

@@ -1,4 +1,4 @@
-#include "spilo/ha/machine.hpp"
+#include "ha/machine.hpp"
 
 #include <utility>
 #include <variant>

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "spilo/ha/facts.hpp"
+#include "ha/facts.hpp"
 
 namespace spilo::ha {
 

@@ -4,10 +4,10 @@
 
 #include <array>
 
-#include "spilo/ha/effect.hpp"
-#include "spilo/ha/event.hpp"
-#include "spilo/ha/outcome.hpp"
-#include "spilo/model/codec.hpp"
+#include "ha/effect.hpp"
+#include "ha/event.hpp"
+#include "ha/outcome.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::ha {
 

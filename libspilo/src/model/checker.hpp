@@ -13,11 +13,11 @@
 #include <vector>
 
 #include "cluster_settings.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/postgresql_section.hpp"
-#include "spilo/model/setting_places.hpp"
-#include "spilo/model/spelling.hpp"
-#include "spilo/model/written_values.hpp"
+#include "model/dynamic_config.hpp"
+#include "model/postgresql_section.hpp"
+#include "model/setting_places.hpp"
+#include "model/spelling.hpp"
+#include "model/written_values.hpp"
 
 namespace spilo {
 

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "fitness.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 #include "upgrade.hpp"
 #include "zones.hpp"
 

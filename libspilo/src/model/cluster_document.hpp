@@ -1,8 +1,8 @@
 // Describes a cluster as JSON, for GET /cluster, `spiloctl list` and `Client`. A pure function.
 #pragma once
 
+#include "model/cluster_view.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/cluster_view.hpp"
 
 namespace spilo {
 

@@ -9,7 +9,7 @@
 #include <string_view>
 #include <variant>
 
-#include "spilo/model/dynamic_config.hpp"
+#include "model/dynamic_config.hpp"
 
 namespace spilo {
 

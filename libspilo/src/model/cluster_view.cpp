@@ -1,9 +1,9 @@
-#include "spilo/model/cluster_view.hpp"
+#include "model/cluster_view.hpp"
 
 #include <algorithm>
 
-#include "spilo/model/node_view.hpp"
-#include "spilo/model/sync_names.hpp"
+#include "model/node_view.hpp"
+#include "model/sync_names.hpp"
 
 namespace spilo {
 

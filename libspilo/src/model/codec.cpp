@@ -1,5 +1,5 @@
 // The values of the store's keys.
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 #include <fmt/format.h>
 
@@ -125,7 +125,6 @@ Member parse_member(NodeName name, std::string_view text) {
   out.disk_low = data.get_bool("disk_low");
   out.unguarded = data.get_bool("unguarded");
   out.read_failed = data.get_bool("read_failed");
-  out.repeats_promotion = data.get_bool("repeats_promotion");
   out.branched_early = data.get_bool("branched_early");
   out.can_fence = data.get_bool("can_fence");
   out.can_upgrade = data.get_bool("can_upgrade");
@@ -176,7 +175,6 @@ std::string dump_member(const Member& member) {
   if (member.disk_low) out.set("disk_low", true);
   if (member.unguarded) out.set("unguarded", true);
   if (member.read_failed) out.set("read_failed", true);
-  if (member.repeats_promotion) out.set("repeats_promotion", true);
   if (member.branched_early) out.set("branched_early", true);
   if (member.can_fence) out.set("can_fence", true);
   if (member.can_upgrade) out.set("can_upgrade", true);

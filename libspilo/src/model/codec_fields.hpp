@@ -4,7 +4,7 @@
 #include <charconv>
 #include <limits>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::codec {
 

@@ -4,18 +4,11 @@
 #include <algorithm>
 
 #include "codec_fields.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 #include "wal_padding.hpp"
 
 namespace spilo::codec {
 namespace {
-
-UnrecordedPositions unrecorded_in(const json::Value& object) {
-  const auto* field = object.find("unrecorded");
-  const auto term = field != nullptr ? field->get_int("term").value_or(0) : 0;
-  if (term <= 0) return {};
-  return {.term = static_cast<std::uint64_t>(term), .replayed = replayed_in(*field)};
-}
 
 Ballot ballot_in(const json::Value& own) {
   const auto grant = [&](std::string_view key) {
@@ -42,14 +35,6 @@ bool says_that_it_does_not_lead(const json::Value& answer) {
 
 }  // namespace
 
-void add_unrecorded(json::Value& object, const UnrecordedPositions& positions) {
-  if (positions.replayed.empty()) return;
-  auto field = json::Value::object();
-  field.set("term", json::Value(static_cast<std::int64_t>(positions.term)));
-  field.set("replayed", dump_positions(positions.replayed));
-  object.set("unrecorded", std::move(field));
-}
-
 json::Value dump_promise_ttl(Duration ttl) {
   return json::Value(std::int64_t{std::chrono::ceil<std::chrono::seconds>(ttl).count()});
 }
@@ -61,7 +46,6 @@ FailsafeQuestion parse_failsafe_question(const json::Value& body) {
   out.ttl = parse_promise_ttl(body);
   out.optime = lsn_of(body.find("optime"));
   out.padding = padding_in(body);
-  out.unrecorded = unrecorded_in(body);
   out.term =
       static_cast<std::uint64_t>(std::max<std::int64_t>(0, body.get_int("term").value_or(0)));
   const auto* slots = body.find("slots");
@@ -112,7 +96,6 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
     out.starts_if_named = own->get_bool("starts_if_named");
     out.from_backup = own->get_bool("from_backup");
     out.read_failed = own->get_bool("read_failed");
-    out.unrecorded = unrecorded_in(*own);
     out.ballot = ballot_in(*own);
   }
   const auto* wal = parsed->find("wal");

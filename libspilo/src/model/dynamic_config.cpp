@@ -1,4 +1,4 @@
-#include "spilo/model/dynamic_config.hpp"
+#include "model/dynamic_config.hpp"
 
 #include <algorithm>
 #include <variant>
@@ -6,9 +6,9 @@
 #include "cluster_settings.hpp"
 #include "core/comma_list.hpp"
 #include "logical_consumers.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/postgresql_section.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/codec.hpp"
+#include "model/postgresql_section.hpp"
+#include "model/spelling.hpp"
 #include "zones.hpp"
 
 namespace spilo {

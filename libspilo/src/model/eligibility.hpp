@@ -9,9 +9,9 @@
 #include <compare>
 #include <cstddef>
 
-#include "spilo/model/cluster_view.hpp"
-#include "spilo/model/peer_status.hpp"
-#include "spilo/model/tags.hpp"
+#include "model/cluster_view.hpp"
+#include "model/peer_status.hpp"
+#include "model/tags.hpp"
 
 namespace spilo {
 

@@ -5,9 +5,9 @@
 #include <string>
 #include <vector>
 
+#include "model/codec.hpp"
+#include "model/node_view.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/node_view.hpp"
 
 namespace spilo {
 

@@ -10,8 +10,8 @@
 #include <string>
 #include <string_view>
 
-#include "spilo/model/spelling.hpp"
-#include "spilo/model/written_values.hpp"
+#include "model/spelling.hpp"
+#include "model/written_values.hpp"
 
 namespace spilo {
 

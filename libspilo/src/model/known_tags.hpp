@@ -5,7 +5,7 @@
 #include <string_view>
 #include <vector>
 
-#include "spilo/model/tags.hpp"
+#include "model/tags.hpp"
 
 namespace spilo {
 

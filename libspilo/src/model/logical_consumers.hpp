@@ -4,7 +4,7 @@
 
 #include <string_view>
 
-#include "spilo/model/dynamic_config.hpp"
+#include "model/dynamic_config.hpp"
 
 namespace spilo {
 

@@ -1,9 +1,9 @@
-#include "spilo/model/postgresql_section.hpp"
+#include "model/postgresql_section.hpp"
 
 #include <algorithm>
 #include <array>
 
-#include "spilo/model/written_values.hpp"
+#include "model/written_values.hpp"
 
 namespace spilo {
 namespace {

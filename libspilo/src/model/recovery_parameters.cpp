@@ -1,12 +1,12 @@
-#include "spilo/model/recovery_parameters.hpp"
+#include "model/recovery_parameters.hpp"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <array>
 
-#include "spilo/model/shared_parameters.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/shared_parameters.hpp"
+#include "model/spelling.hpp"
 
 namespace spilo {
 namespace {

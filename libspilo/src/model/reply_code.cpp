@@ -1,4 +1,4 @@
-#include "spilo/model/reply_code.hpp"
+#include "model/reply_code.hpp"
 
 namespace spilo {
 

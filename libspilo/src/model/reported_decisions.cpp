@@ -4,7 +4,7 @@
 #include <tuple>
 #include <utility>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo {
 namespace {

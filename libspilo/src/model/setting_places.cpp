@@ -1,4 +1,4 @@
-#include "spilo/model/setting_places.hpp"
+#include "model/setting_places.hpp"
 
 #include <fmt/format.h>
 
@@ -6,9 +6,9 @@
 #include <span>
 
 #include "known_tags.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/postgresql_keys.hpp"
-#include "spilo/model/shared_parameters.hpp"
+#include "model/dynamic_config.hpp"
+#include "model/postgresql_keys.hpp"
+#include "model/shared_parameters.hpp"
 
 namespace spilo {
 namespace {

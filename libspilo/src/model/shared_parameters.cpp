@@ -1,10 +1,10 @@
-#include "spilo/model/shared_parameters.hpp"
+#include "model/shared_parameters.hpp"
 
 #include <algorithm>
 #include <array>
 
-#include "spilo/model/spelling.hpp"
-#include "spilo/model/written_values.hpp"
+#include "model/spelling.hpp"
+#include "model/written_values.hpp"
 
 namespace spilo {
 namespace {

@@ -5,7 +5,7 @@
 #include <optional>
 #include <string_view>
 
-#include "spilo/model/dynamic_config.hpp"
+#include "model/dynamic_config.hpp"
 
 namespace spilo {
 

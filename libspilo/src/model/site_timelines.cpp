@@ -1,4 +1,4 @@
-#include "spilo/model/site_timelines.hpp"
+#include "model/site_timelines.hpp"
 
 #include <algorithm>
 

@@ -1,6 +1,6 @@
 #include <fmt/format.h>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::codec {
 namespace {

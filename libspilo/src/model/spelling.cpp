@@ -1,4 +1,4 @@
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 #include <fmt/format.h>
 

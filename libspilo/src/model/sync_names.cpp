@@ -1,4 +1,4 @@
-#include "spilo/model/sync_names.hpp"
+#include "model/sync_names.hpp"
 
 #include <fmt/format.h>
 
@@ -8,7 +8,7 @@
 #include <optional>
 #include <vector>
 
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 namespace spilo {
 namespace {

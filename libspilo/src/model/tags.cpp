@@ -1,4 +1,4 @@
-#include "spilo/model/tags.hpp"
+#include "model/tags.hpp"
 
 #include <algorithm>
 #include <cstdint>
@@ -7,7 +7,7 @@
 #include <string_view>
 
 #include "known_tags.hpp"
-#include "spilo/model/written_values.hpp"
+#include "model/written_values.hpp"
 
 namespace spilo {
 namespace {

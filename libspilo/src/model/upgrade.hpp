@@ -13,7 +13,7 @@
 #include <string_view>
 #include <vector>
 
-#include "spilo/model/cluster_view.hpp"
+#include "model/cluster_view.hpp"
 
 namespace spilo::upgrade {
 

@@ -2,7 +2,7 @@
 #include <array>
 
 #include "checker.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo {
 namespace {

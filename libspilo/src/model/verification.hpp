@@ -8,8 +8,8 @@
 #include <string>
 #include <string_view>
 
+#include "model/cluster_view.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/cluster_view.hpp"
 
 namespace spilo {
 

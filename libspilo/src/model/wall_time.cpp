@@ -1,12 +1,12 @@
 // Reads and writes times. They are written in ISO 8601, as Python prints it. Other forms that
 // people type can be read, too.
-#include "spilo/model/civil_time.hpp"
+#include "model/civil_time.hpp"
 
 #include <fmt/format.h>
 
 #include <chrono>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::codec {
 namespace {

@@ -4,8 +4,8 @@
 #include <string>
 #include <vector>
 
+#include "model/cluster_view.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/cluster_view.hpp"
 
 namespace spilo {
 

@@ -1,4 +1,4 @@
-#include "spilo/model/written_values.hpp"
+#include "model/written_values.hpp"
 
 #include <algorithm>
 #include <array>
@@ -6,9 +6,9 @@
 #include <cmath>
 #include <limits>
 
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
-#include "spilo/model/shell_word.hpp"
+#include "model/shell_word.hpp"
 
 namespace spilo {
 namespace {

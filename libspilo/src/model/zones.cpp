@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 namespace spilo {
 

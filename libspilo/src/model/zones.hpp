@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "spilo/model/cluster_view.hpp"
+#include "model/cluster_view.hpp"
 
 namespace spilo {
 

@@ -1,4 +1,4 @@
-#include "spilo/net/certificate.hpp"
+#include "net/certificate.hpp"
 
 #include <fmt/format.h>
 #include <openssl/ssl.h>
@@ -9,8 +9,8 @@
 #include <ctime>
 
 #include "connection.hpp"
+#include "model/codec.hpp"
 #include "server_certificate.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::net {
 namespace {

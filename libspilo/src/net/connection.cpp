@@ -18,9 +18,9 @@
 #include <system_error>
 #include <thread>
 
+#include "net/certificate.hpp"
 #include "os/forks.hpp"
-#include "spilo/net/certificate.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::net {
 namespace asio = boost::asio;

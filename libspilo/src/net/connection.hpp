@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/net/http.hpp"
+#include "net/http.hpp"
 
 struct x509_st;  // OpenSSL's X509
 

@@ -6,7 +6,7 @@
 
 #include "connection.hpp"
 #include "os/forks.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::net {
 namespace {

@@ -8,7 +8,7 @@
 #include <optional>
 
 #include "connection.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 // Beast only parses the answers. The code here handles the sockets and the deadlines, and decides
 // whether a failed request may have taken effect.

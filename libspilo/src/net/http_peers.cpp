@@ -1,11 +1,11 @@
-#include "spilo/net/http_peers.hpp"
+#include "net/http_peers.hpp"
 
 #include <fmt/format.h>
 
 #include <charconv>
 
 #include "connection.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::net {
 namespace {

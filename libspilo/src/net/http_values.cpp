@@ -5,8 +5,8 @@
 #include <boost/url/url_view.hpp>
 #include <charconv>
 
-#include "spilo/core/base64.hpp"
-#include "spilo/net/http.hpp"
+#include "core/base64.hpp"
+#include "net/http.hpp"
 
 namespace spilo::net {
 namespace {

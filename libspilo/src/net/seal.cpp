@@ -7,7 +7,7 @@
 #include <array>
 #include <memory>
 
-#include "spilo/core/base64.hpp"
+#include "core/base64.hpp"
 
 namespace spilo::net {
 namespace {

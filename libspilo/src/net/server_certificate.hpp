@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "spilo/net/http.hpp"
+#include "net/http.hpp"
 
 namespace spilo::net {
 

@@ -1,4 +1,4 @@
-#include "spilo/net/server_choice.hpp"
+#include "net/server_choice.hpp"
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-#include "spilo/node/data_dir_lock.hpp"
+#include "node/data_dir_lock.hpp"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -9,9 +9,9 @@
 #include <cerrno>
 #include <cstring>
 
+#include "guard/end_server.hpp"
 #include "os/forks.hpp"
 #include "pg/datadir/server_lock.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace spilo::node {
 

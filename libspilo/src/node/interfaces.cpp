@@ -2,6 +2,7 @@
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/this_coro.hpp>
 
+#include "config/node_options.hpp"
 #include "doctor/store_facts.hpp"
 #include "impl.hpp"
 #include "parts.hpp"
@@ -46,10 +47,10 @@ awaitable<void> Node::Impl::watch_certificates() {
           "the certificate of the store's server {}. Renew it on that machine", expiries->front());
 
     auto warning = certificate_warning();
-    if (warning == config.identity.certificate_problem) continue;
+    if (warning == config.node->identity.certificate_problem) continue;
     if (!warning.empty()) logger.warning("{}", warning);
-    config.identity.certificate_problem = std::move(warning);
-    if (supervisor) supervisor->post(ha::IdentityChanged{config.identity});
+    config.node->identity.certificate_problem = std::move(warning);
+    if (supervisor) supervisor->post(ha::IdentityChanged{config.node->identity});
   }
 }
 
@@ -94,7 +95,7 @@ bool Node::Impl::open_rest() {
   offered_files.serve(
       [this] {
         const bool offers = upgrades->record().runs();
-        return offers ? std::optional(pg::Workspace(config.postgresql, clock.wall_now()))
+        return offers ? std::optional(pg::Workspace(config.node->postgresql, clock.wall_now()))
                       : std::nullopt;
       },
       *examination);

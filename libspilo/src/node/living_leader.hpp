@@ -1,11 +1,11 @@
 // Whether a leader with our name lives on another machine, of which this one is a clone.
 #pragma once
 
+#include "model/cluster_view.hpp"
+#include "net/http.hpp"
+#include "ports/peers.hpp"
 #include "spilo/core/time.hpp"
-#include "spilo/model/cluster_view.hpp"
-#include "spilo/net/http.hpp"
 #include "spilo/ports/clock.hpp"
-#include "spilo/ports/peers.hpp"
 
 namespace spilo::node {
 

@@ -5,8 +5,8 @@
 #include <chrono>
 #include <utility>
 
+#include "net/http.hpp"
 #include "runtime/is_cancelled.hpp"
-#include "spilo/net/http.hpp"
 
 namespace spilo::node {
 

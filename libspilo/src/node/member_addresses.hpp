@@ -5,11 +5,11 @@
 #include <boost/asio/awaitable.hpp>
 #include <string>
 
-#include "spilo/model/cluster_view.hpp"
+#include "model/cluster_view.hpp"
+#include "ports/peers.hpp"
+#include "rest/api.hpp"
+#include "runtime/status_board.hpp"
 #include "spilo/ports/clock.hpp"
-#include "spilo/ports/peers.hpp"
-#include "spilo/rest/api.hpp"
-#include "spilo/runtime/status_board.hpp"
 
 namespace spilo::node {
 

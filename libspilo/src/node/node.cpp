@@ -4,6 +4,7 @@
 
 #include <boost/asio/this_coro.hpp>
 
+#include "config/node_options.hpp"
 #include "failback/watch.hpp"
 #include "impl.hpp"
 #include "member_addresses.hpp"
@@ -31,8 +32,8 @@ Result<OpenedStore> Node::Impl::open_store_with(const config::StoreOptions& opti
   StoreRequest request;
   request.options = options;
   request.log = std::move(log);
-  request.seed = seed_of(config.identity);
-  request.client = config.identity.node.str();
+  request.seed = seed_of(config.node->identity);
+  request.client = config.node->identity.node.str();
   return open_own_store ? open_own_store(executor, clock, request)
                         : open_store(executor, clock, request);
 }
@@ -60,12 +61,12 @@ bool Node::Impl::make_parts() {
   outside_credentials = std::move(opened->outside_credentials);
   registry = std::move(opened->registry);
   cluster_store = std::make_unique<ClusterStore>(*store, clock);
-  postgres = std::make_unique<pg::PgController>(executor, clock, config.postgresql, logger);
+  postgres = std::make_unique<pg::PgController>(executor, clock, config.node->postgresql, logger);
   postgres->before_planned_stop(before_planned_stop);
   postgres->on_hold([this](std::string sentence) {
     board.record({.wall = clock.wall_now(),
                   .at = clock.now(),
-                  .node = config.identity.node,
+                  .node = config.node->identity.node,
                   .rule = "hold",
                   .sentence = std::move(sentence),
                   .inputs = json::Value::object()});
@@ -106,7 +107,7 @@ void Node::Impl::know_cluster(ha::Identity& identity) const {
 // An operator may build a standby cluster from a copy of the other site's data. The copy includes that
 // site's configuration, with which this site would get a primary. Call this if the store is empty.
 void Node::Impl::prefer_planned_standby() {
-  const auto planned = parse_dynamic_config(config.identity.bootstrap_dcs);
+  const auto planned = parse_dynamic_config(config.node->identity.bootstrap_dcs);
   const auto saved = postgres->last_config();
   if (!planned || !planned->standby_cluster || !saved || saved->standby_cluster) return;
   if (postgres->forget_copied_config())
@@ -124,9 +125,9 @@ void Node::Impl::prefer_planned_standby() {
 void Node::Impl::make_supervisor() {
   Guard* const used_guard = guard ? &*guard : static_cast<Guard*>(&no_guard);
   Ports ports{clock, *store, *postgres, *peers, *used_guard, *watchdog, board};
-  know_cluster(config.identity);
-  config.identity.logs_heartbeats = !config.log.deduplicate_heartbeat_logs;
-  supervisor = std::make_unique<Supervisor>(ports, config.identity, logger);
+  know_cluster(config.node->identity);
+  config.node->identity.logs_heartbeats = !config.log.deduplicate_heartbeat_logs;
+  supervisor = std::make_unique<Supervisor>(ports, config.node->identity, logger);
 }
 
 // Stops PostgreSQL if the agent is told to stop before the store has answered. If the cluster was
@@ -139,7 +140,7 @@ Async<void> Node::Impl::stop_without_store() {
   // A primary may have neither a lease nor a guard, and another node may lead.
   const auto view = board.get()->node;
   const bool replica = view && view->role == NodeView::Role::replica;
-  stop.timeout = replica ? 2min : (last ? last->timing : config.identity.timing).ttl;
+  stop.timeout = replica ? 2min : (last ? last->timing : config.node->identity.timing).ttl;
   // On a primary, the script before_stop may run only within the previous agent's lease.
   postgres->may_write_until(earlier_guard->duty().deadline);
   const auto stopped = co_await postgres->perform(std::move(stop));
@@ -175,7 +176,7 @@ awaitable<int> Node::Impl::work() {
   const bool supported = co_await check_programs(view->config);
   if (!supported) co_return 1;
   // The supervisor can't end a second primary while open_rest() blocks.
-  if (rest_may_block() && view->leader && view->leader->holder != config.identity.node)
+  if (rest_may_block() && view->leader && view->leader->holder != config.node->identity.node)
     co_await end_second_primary(*view);
   int status = upgrade::yields;
   if (!node::upgrade_holds_node(*view, *upgrades->host)) status = co_await supervise(*view);
@@ -213,7 +214,7 @@ awaitable<int> Node::Impl::supervise(ClusterView view) {
     // The store has no configuration, so start PostgreSQL with the same parameters as before.
     // With a lower `wal_level`, for example, it would refuse to start if it has logical slots.
     postgres->configure(*last);
-  } else if (const auto first = parse_dynamic_config(config.identity.bootstrap_dcs)) {
+  } else if (const auto first = parse_dynamic_config(config.node->identity.bootstrap_dcs)) {
     postgres->configure_first_start(*first);
   }
   make_supervisor();
@@ -268,20 +269,20 @@ void Node::Impl::apply(config::Config next) {
   if (next.document == config.document) {
     logger.info("No local configuration items changed.");
   }
-  next.identity.node = config.identity.node;
-  next.identity.scope = config.identity.scope;
-  know_cluster(next.identity);
-  next.postgresql.name = config.postgresql.name;
-  next.postgresql.scope = config.postgresql.scope;
-  next.postgresql.data_dir = config.postgresql.data_dir;
-  next.postgresql.config_dir = config.postgresql.config_dir;
+  next.node->identity.node = config.node->identity.node;
+  next.node->identity.scope = config.node->identity.scope;
+  know_cluster(next.node->identity);
+  next.node->postgresql.name = config.node->postgresql.name;
+  next.node->postgresql.scope = config.node->postgresql.scope;
+  next.node->postgresql.data_dir = config.node->postgresql.data_dir;
+  next.node->postgresql.config_dir = config.node->postgresql.config_dir;
   const auto next_store = std::exchange(next.store, config.store);
   if (server) {
     const auto served = server->reload(node::server_options(next.restapi));
     if (served.has_error()) {
       logger.error("REST interface: {}; it stays as it was", served.error().text());
       next.restapi = config.restapi;
-      next.identity.api_url = config.identity.api_url;
+      next.node->identity.api_url = config.node->identity.api_url;
     }
   }
   if (watchdog && next.watchdog != config.watchdog)
@@ -295,9 +296,9 @@ void Node::Impl::apply(config::Config next) {
   if (status_page) status_page->reconfigure(node::peer_options(config).http);
   if (api) api->reload(node::access_options(config.restapi));
   if (!supervisor) return;
-  config.identity.certificate_problem = certificate_warning();
-  config.identity.logs_heartbeats = !config.log.deduplicate_heartbeat_logs;
-  supervisor->post(ha::IdentityChanged{config.identity});
+  config.node->identity.certificate_problem = certificate_warning();
+  config.node->identity.logs_heartbeats = !config.log.deduplicate_heartbeat_logs;
+  supervisor->post(ha::IdentityChanged{config.node->identity});
   background->start(reload_postgres());
 }
 

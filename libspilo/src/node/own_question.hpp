@@ -9,8 +9,8 @@
 #include <string>
 #include <utility>
 
-#include "spilo/net/http.hpp"
-#include "spilo/rest/http_server.hpp"
+#include "net/http.hpp"
+#include "rest/http_server.hpp"
 
 namespace spilo::node {
 

@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "config/node_options.hpp"
+
 namespace spilo::node {
 
 std::optional<rest::TlsServerOptions> tls_options(const config::RestOptions& rest) {
@@ -75,13 +77,13 @@ net::HttpPeersOptions peer_options(const config::Config& config) {
   const bool own = !config.ctl.username.empty();
   out.user = own ? config.ctl.username : config.restapi.username;
   out.password = own ? config.ctl.password : config.restapi.password;
-  out.scope = config.identity.scope;
+  out.scope = config.node->identity.scope;
   return out;
 }
 
 GuardOptions guard_options(const config::Config& config) {
   GuardOptions out;
-  out.data_dir = config.postgresql.data_dir;
+  out.data_dir = config.node->postgresql.data_dir;
   return out;
 }
 
@@ -109,10 +111,11 @@ std::vector<std::string> fixed_differences(const config::Config& now, const conf
   const auto compare = [&out](bool same, const char* key) {
     if (!same) out.emplace_back(key);
   };
-  compare(now.identity.node == next.identity.node, "name");
-  compare(now.identity.scope == next.identity.scope, "scope");
-  compare(now.postgresql.data_dir == next.postgresql.data_dir, "postgresql.data_dir");
-  compare(now.postgresql.config_dir == next.postgresql.config_dir, "postgresql.config_dir");
+  compare(now.node->identity.node == next.node->identity.node, "name");
+  compare(now.node->identity.scope == next.node->identity.scope, "scope");
+  compare(now.node->postgresql.data_dir == next.node->postgresql.data_dir, "postgresql.data_dir");
+  compare(now.node->postgresql.config_dir == next.node->postgresql.config_dir,
+          "postgresql.config_dir");
   compare(now.guard == next.guard, "guard");
   return out;
 }

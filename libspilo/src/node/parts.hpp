@@ -4,12 +4,12 @@
 #include <string>
 #include <vector>
 
+#include "guard/device_watchdog.hpp"
+#include "guard/process_guard.hpp"
+#include "net/http_peers.hpp"
+#include "rest/access.hpp"
+#include "rest/http_server.hpp"
 #include "spilo/config/config.hpp"
-#include "spilo/guard/device_watchdog.hpp"
-#include "spilo/guard/process_guard.hpp"
-#include "spilo/net/http_peers.hpp"
-#include "spilo/rest/access.hpp"
-#include "spilo/rest/http_server.hpp"
 
 namespace spilo::node {
 

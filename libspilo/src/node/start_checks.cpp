@@ -3,7 +3,9 @@
 
 #include <boost/asio/ip/address.hpp>
 
+#include "config/node_options.hpp"
 #include "config/program_problems.hpp"
+#include "guard/end_server.hpp"
 #include "impl.hpp"
 #include "living_leader.hpp"
 #include "model/supported_versions.hpp"
@@ -11,8 +13,7 @@
 #include "parts.hpp"
 #include "pg/base/programs.hpp"
 #include "pg/settings/settings.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo {
 
@@ -39,7 +40,7 @@ std::string citus_group_in(const dcs::Snapshot& snapshot) {
 awaitable<bool> Node::Impl::lock_data_dir() {
   const auto give_up = clock.now() + 5s;
   while (!stopping()) {
-    auto lock = node::DataDirLock::take(config.postgresql.data_dir);
+    auto lock = node::DataDirLock::take(config.node->postgresql.data_dir);
     if (lock.has_value()) {
       data_dir_lock = std::move(*lock);
       alone = true;
@@ -66,7 +67,8 @@ awaitable<bool> Node::Impl::lock_data_dir() {
 awaitable<bool> Node::Impl::check_programs(std::optional<DynamicConfig> dynamic) {
   if (!dynamic) dynamic = saved_config();
   if (!dynamic)
-    if (const auto first = parse_dynamic_config(config.identity.bootstrap_dcs)) dynamic = *first;
+    if (const auto first = parse_dynamic_config(config.node->identity.bootstrap_dcs))
+      dynamic = *first;
   const auto options = dynamic ? pg::with_dynamic(pg_options(), *dynamic) : pg_options();
   for (const auto& problem : config::program_problems(options, own_search_path()))
     logger.error("{}{}{}", problem.path, problem.path.empty() ? "" : ": ", problem.message);
@@ -103,7 +105,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
   // At this time every lease and promise of an earlier agent has expired. If that agent had a
   // guard, the guard has ended its primary by then.
   const auto leases_over =
-      clock.now() + (last_config ? last_config->timing : config.identity.timing).ttl;
+      clock.now() + (last_config ? last_config->timing : config.node->identity.timing).ttl;
   while (!stopping()) {
     const bool overdue = clock.now() >= leases_over;
     // end_leaderless_primary() needs an observation. Do not wait for one without a limit.
@@ -121,7 +123,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
       logger.log(LogLevel::critical,
                  "the scope {} in {} holds the Citus group {}, and Citus is not supported. Keep "
                  "Patroni for that cluster, or give this node another scope",
-                 config.identity.scope.str(),
+                 config.node->identity.scope.str(),
                  store_name,
                  group);
       refused = true;
@@ -170,7 +172,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_name() {
   while (!stopping()) {
     auto view = co_await wait_for_store();
     if (!view.has_value()) break;
-    auto use = ha::name_in_use(config.identity, *view, postgres->home());
+    auto use = ha::name_in_use(config.node->identity, *view, postgres->home());
     if (!use.api_url.empty()) refused = co_await agent_answers(use.api_url, use.only_answer_counts);
     if (!refused && use.why.empty() && !use.api_url.empty() && !use.only_answer_counts)
       use.why = co_await node_elsewhere(*view);
@@ -197,11 +199,11 @@ awaitable<void> Node::Impl::end_second_primary(ClusterView view) {
   const auto node = co_await postgres->observe(clock.now() + 2s);
   if (node.has_error() || node->postmaster_pid == 0 || node->role != NodeView::Role::primary)
     co_return;
-  const auto* key = view.member(config.identity.node);
+  const auto* key = view.member(config.node->identity.node);
   const bool is_new = node->never_led || (key != nullptr && is_other_boot(key->home, node->home));
   // A leader in failsafe mode has no key, but `term` names it.
   const auto& holder = view.leader ? view.leader->holder : view.term.holder;
-  const bool taken = holder != config.identity.node && (view.leader || view.term.has_grant());
+  const bool taken = holder != config.node->identity.node && (view.leader || view.term.has_grant());
   if (!taken && !is_new) co_return;
   logger.error("ending PostgreSQL at once: this server is a primary, but {}",
                taken ? fmt::format("the lock of {} belongs to another server", holder.str())
@@ -222,12 +224,12 @@ awaitable<void> Node::Impl::fence_without_supervisor(ClusterView view) {
 
 // Returns the sign that a node with our name may run on another machine. Empty: there is none.
 awaitable<std::string> Node::Impl::node_elsewhere(ClusterView view) {
-  const auto& name = config.identity.node;
+  const auto& name = config.node->identity.node;
   // A server that runs here may be that of the previous run. But a service also starts one when a
   // clone boots.
   const auto* key = view.member(name);
   const bool rebooted = key != nullptr && is_other_boot(key->home, postgres->home());
-  if (!rebooted && guard::server_processes_exist(config.postgresql.data_dir.c_str())) {
+  if (!rebooted && guard::server_processes_exist(config.node->postgresql.data_dir.c_str())) {
     const auto node = co_await postgres->observe(clock.now() + 2s);
     if (node.has_error() || !node->never_led) co_return std::string();
   }
@@ -262,7 +264,7 @@ awaitable<bool> Node::Impl::speak_without_store() {
   // guard, and a replica may be promoted while the store does not answer this node.
   postgres->end_moved_server();
   const auto last = saved_config();
-  auto identity = config.identity;
+  auto identity = config.node->identity;
   std::string upstream;
   if (last) {
     postgres->configure(*last);
@@ -311,13 +313,13 @@ awaitable<bool> Node::Impl::agent_answers(std::string api_url, bool old) {
     if (lives.has_error() || *lives) silent_at = api_url;
     co_return false;
   }
-  const auto scope = old ? config.identity.scope : Scope();
-  if (!ha::is_agent_named(config.identity.node, answer->status(), answer->body(), scope))
+  const auto scope = old ? config.node->identity.scope : Scope();
+  if (!ha::is_agent_named(config.node->identity.node, answer->body(), scope))
     co_return false;
   logger.log(LogLevel::critical,
              "Can't start; there is already a node named '{}' running: {} answers with status "
              "{}; give this node another name",
-             config.identity.node.str(),
+             config.node->identity.node.str(),
              url->origin(),
              answer->status());
   co_return true;

@@ -1,4 +1,4 @@
-#include "spilo/node/systemd.hpp"
+#include "node/systemd.hpp"
 
 #include <fmt/format.h>
 #include <sys/socket.h>

@@ -1,6 +1,7 @@
 // How a node changes its major version of PostgreSQL: the programs of its cluster, and the time
 // without a supervisor.
 #include "pg/upgrade/versions.hpp"
+#include "config/node_options.hpp"
 #include "impl.hpp"
 #include "pg/base/warn_of.hpp"
 #include "pg/settings/settings.hpp"
@@ -12,7 +13,7 @@ using namespace std::chrono_literals;
 using boost::asio::awaitable;
 
 pg::PgOptions Node::Impl::pg_options() const {
-  auto options = config.postgresql;
+  auto options = config.node->postgresql;
   if (other_programs.empty()) return options;
   options.bin_dir = other_programs;
   options.local_document.set("bin_dir", other_programs);  // overrides the cluster's configuration
@@ -22,7 +23,8 @@ pg::PgOptions Node::Impl::pg_options() const {
 // After an upgrade, bin_dir may still name the old version, whose programs can't copy the cluster.
 // Once the node has data, the controller uses the programs that fit them.
 awaitable<void> Node::Impl::choose_programs(ClusterView view) {
-  const auto options = pg::with_dynamic(config.postgresql, view.config.value_or(DynamicConfig{}));
+  const auto options =
+      pg::with_dynamic(config.node->postgresql, view.config.value_or(DynamicConfig{}));
   int major = view.config ? upgrade::parse_record(view.upgrade).major : 0;
   // `spiloctl remove` deletes the record of the upgrade.
   if (major == 0) major = pg::major_after_removed_programs(options);

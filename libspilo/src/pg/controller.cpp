@@ -1,4 +1,4 @@
-#include "spilo/pg/controller.hpp"
+#include "pg/controller.hpp"
 
 #include <fmt/format.h>
 #include <sys/wait.h>
@@ -10,7 +10,7 @@
 
 #include "datadir/cluster_memory.hpp"
 #include "impl.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 #include "upgrade/versions.hpp"
 
 namespace spilo::pg {

@@ -1,4 +1,4 @@
-#include "spilo/ports/peers.hpp"
+#include "ports/peers.hpp"
 
 namespace spilo {
 

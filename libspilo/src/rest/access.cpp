@@ -1,4 +1,4 @@
-#include "spilo/rest/access.hpp"
+#include "rest/access.hpp"
 
 #include <fmt/format.h>
 #include <openssl/crypto.h>
@@ -12,8 +12,8 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 
-#include "spilo/model/reply_code.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "model/reply_code.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::rest {
 namespace {

@@ -1,4 +1,4 @@
-#include "spilo/rest/api.hpp"
+#include "rest/api.hpp"
 
 #include <fmt/format.h>
 
@@ -11,11 +11,11 @@
 #include <charconv>
 
 #include "body.hpp"
+#include "model/codec.hpp"
 #include "model/zone_candidate.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/net/http_peers.hpp"
-#include "spilo/runtime/signal.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "net/http_peers.hpp"
+#include "runtime/signal.hpp"
+#include "runtime/with_deadline.hpp"
 #include "status_facts.hpp"
 #include "upgrade_requests.hpp"
 
@@ -366,16 +366,10 @@ RestApi::Reply RestApi::change_config(Request request, bool replace) {
 }
 
 RestApi::Reply RestApi::ask(ha::OperatorRequest request) {
-  if (node_.serve) {
-    const auto reply = co_await node_.serve(std::move(request));
-    if (reply) co_return outcome_reply(Outcome(reply->status, reply->text, reply->code));
-    co_return outcome_reply(Outcome(503, reply.error().text(), code_of_error(reply.error())));
-  }
-
-  if (!node_.ask) co_return text_reply(503, "this node takes no requests");
-  auto answer = co_await node_.ask(std::move(request));
-  if (answer) co_return text_reply(answer->first, answer->second);
-  co_return text_reply(503, answer.error().text());
+  if (!node_.serve) co_return text_reply(503, "this node takes no requests");
+  const auto reply = co_await node_.serve(std::move(request));
+  if (reply) co_return outcome_reply(Outcome(reply->status, reply->text, reply->code));
+  co_return outcome_reply(Outcome(503, reply.error().text(), code_of_error(reply.error())));
 }
 
 RestApi::Reply RestApi::restart(Request request) {

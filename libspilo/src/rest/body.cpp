@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <array>
 
-#include "spilo/model/dynamic_config.hpp"
+#include "model/dynamic_config.hpp"
 
 namespace spilo::rest {
 namespace {

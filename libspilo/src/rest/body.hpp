@@ -5,10 +5,10 @@
 #include <string>
 #include <string_view>
 
+#include "ha/facts.hpp"
+#include "rest/http_server.hpp"
+#include "runtime/operations.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/ha/facts.hpp"
-#include "spilo/rest/http_server.hpp"
-#include "spilo/runtime/operations.hpp"
 
 namespace spilo::rest {
 

@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
 #include "model/wal_padding.hpp"
-#include "spilo/model/codec.hpp"
 #include "status_facts.hpp"
 
 namespace spilo::rest {
@@ -70,11 +70,6 @@ std::string obstacle_of_data(const ClusterView& view,
 // `own`: the section `spilo` of a member's status.
 bool declines_lock(const json::Value& own) {
   const auto outcome = own.get_string("outcome");
-  // Agents before version 0.3.0 report no outcome.
-  if (outcome.empty())
-    return own.get_string("rule") == "race-excluded" ||
-           own.get_string("summary").starts_with("not taking the lock: ");
-
   return outcome == ha::to_text(ha::Outcome::declines_lock) ||
          outcome == ha::to_text(ha::Outcome::needs_leader);
 }

@@ -7,8 +7,8 @@
 #include <map>
 #include <string>
 
+#include "model/cluster_view.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/cluster_view.hpp"
 
 namespace spilo::rest {
 

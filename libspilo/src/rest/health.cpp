@@ -1,7 +1,7 @@
 #include <algorithm>
 #include <limits>
 
-#include "spilo/rest/status_json.hpp"
+#include "rest/status_json.hpp"
 #include "status_facts.hpp"
 
 namespace spilo::rest {

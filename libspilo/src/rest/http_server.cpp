@@ -1,7 +1,7 @@
 // This is the only file in rest/ that includes Beast, and it uses only Beast's parser. The code
 // here reads and writes the sockets itself, because each phase of a request has its own time limit,
 // and its own answer if the client is too slow.
-#include "spilo/rest/http_server.hpp"
+#include "rest/http_server.hpp"
 
 #include <fmt/format.h>
 #include <netinet/in.h>

@@ -14,10 +14,10 @@
 #include <utility>
 #include <vector>
 
+#include "net/certificate.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
 #include "session.hpp"
-#include "spilo/net/certificate.hpp"
 
 namespace spilo::rest {
 namespace {

@@ -5,9 +5,9 @@
 #include <limits>
 
 #include "forecast.hpp"
+#include "model/codec.hpp"
 #include "model/verification.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/rest/status_json.hpp"
+#include "rest/status_json.hpp"
 #include "status_facts.hpp"
 
 namespace spilo::rest {

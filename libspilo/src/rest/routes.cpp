@@ -1,4 +1,4 @@
-#include "spilo/rest/routes.hpp"
+#include "rest/routes.hpp"
 
 #include <algorithm>
 #include <array>

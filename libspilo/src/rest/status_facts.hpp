@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "spilo/rest/status_json.hpp"
+#include "rest/status_json.hpp"
 
 namespace spilo::rest {
 

@@ -1,11 +1,11 @@
-#include "spilo/rest/status_json.hpp"
+#include "rest/status_json.hpp"
 
 #include <algorithm>
 
 #include "model/cluster_document.hpp"
+#include "model/codec.hpp"
 #include "model/fitness.hpp"
 #include "runtime/election_facts.hpp"
-#include "spilo/model/codec.hpp"
 #include "spilo/version.hpp"
 #include "status_facts.hpp"
 

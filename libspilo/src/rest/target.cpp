@@ -1,4 +1,4 @@
-#include "spilo/rest/target.hpp"
+#include "rest/target.hpp"
 
 #include <algorithm>
 

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <utility>
 
-#include "spilo/rest/http_server.hpp"
+#include "rest/http_server.hpp"
 
 namespace spilo::rest {
 

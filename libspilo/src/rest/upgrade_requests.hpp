@@ -3,8 +3,8 @@
 
 #include <boost/asio/awaitable.hpp>
 
-#include "spilo/rest/http_server.hpp"
-#include "spilo/runtime/cluster_store.hpp"
+#include "rest/http_server.hpp"
+#include "runtime/cluster_store.hpp"
 
 namespace spilo::rest {
 

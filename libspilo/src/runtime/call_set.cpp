@@ -1,4 +1,4 @@
-#include "spilo/runtime/call_set.hpp"
+#include "runtime/call_set.hpp"
 
 namespace spilo {
 

@@ -1,4 +1,4 @@
-#include "spilo/runtime/cancellation.hpp"
+#include "runtime/cancellation.hpp"
 
 namespace spilo {
 

@@ -1,11 +1,11 @@
-#include "spilo/runtime/cluster_store.hpp"
+#include "runtime/cluster_store.hpp"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 
 namespace spilo {
 namespace {

@@ -7,13 +7,13 @@
 #include <exception>
 #include <utility>
 
+#include "core/assert.hpp"
+#include "ha/times.hpp"
 #include "is_cancelled.hpp"
-#include "spilo/core/assert.hpp"
-#include "spilo/ha/times.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/lease_keeper.hpp"
-#include "spilo/runtime/pause.hpp"
-#include "spilo/runtime/signal.hpp"
+#include "runtime/call_set.hpp"
+#include "runtime/lease_keeper.hpp"
+#include "runtime/pause.hpp"
+#include "runtime/signal.hpp"
 
 namespace spilo {
 

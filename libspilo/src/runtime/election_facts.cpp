@@ -2,7 +2,7 @@
 
 #include <array>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo {
 

@@ -1,8 +1,8 @@
 // What an agent tells the other members for an election, beyond what Patroni tells.
 #pragma once
 
+#include "runtime/status_board.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/runtime/status_board.hpp"
 
 namespace spilo {
 

@@ -5,7 +5,7 @@
 #include <optional>
 #include <string>
 
-#include "spilo/ha/facts.hpp"
+#include "ha/facts.hpp"
 
 namespace spilo {
 

@@ -8,7 +8,7 @@
 
 #include <optional>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 #include "supervisor_context.hpp"
 
 namespace spilo {

@@ -1,12 +1,12 @@
-#include "spilo/runtime/lease_keeper.hpp"
+#include "runtime/lease_keeper.hpp"
 
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 #include <optional>
 
+#include "ha/times.hpp"
 #include "is_cancelled.hpp"
-#include "spilo/ha/times.hpp"
-#include "spilo/runtime/pause.hpp"
+#include "runtime/pause.hpp"
 
 namespace spilo {
 

@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <string>
 
-#include "spilo/ha/times.hpp"
+#include "ha/times.hpp"
 #include "spilo/runtime/election.hpp"
 
 namespace spilo {

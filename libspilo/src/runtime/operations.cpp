@@ -1,4 +1,4 @@
-#include "spilo/runtime/operations.hpp"
+#include "runtime/operations.hpp"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -12,11 +12,11 @@
 #include <exception>
 #include <iterator>
 
+#include "model/civil_time.hpp"
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
+#include "model/keys.hpp"
 #include "model/upgrade.hpp"
-#include "spilo/model/civil_time.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo {
 namespace {
@@ -201,12 +201,6 @@ bool Operations::hands_over() const noexcept {
 
 asio::awaitable<Outcome> Operations::switchover(NodeName leader,
                                                 NodeName candidate,
-                                                std::string scheduled_at) {
-  return switchover(std::move(leader), std::move(candidate), std::move(scheduled_at), false);
-}
-
-asio::awaitable<Outcome> Operations::switchover(NodeName leader,
-                                                NodeName candidate,
                                                 std::string scheduled_at,
                                                 bool no_terminate) {
   return change_leader(Kind::switchover,
@@ -215,12 +209,6 @@ asio::awaitable<Outcome> Operations::switchover(NodeName leader,
                        std::move(scheduled_at),
                        {},
                        no_terminate);
-}
-
-asio::awaitable<Outcome> Operations::failover(NodeName leader,
-                                              NodeName candidate,
-                                              std::string scheduled_at) {
-  return failover(std::move(leader), std::move(candidate), std::move(scheduled_at), {});
 }
 
 asio::awaitable<Outcome> Operations::failover(NodeName leader,

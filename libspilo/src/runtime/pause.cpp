@@ -1,6 +1,6 @@
-#include "spilo/runtime/pause.hpp"
+#include "runtime/pause.hpp"
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo {
 namespace {

@@ -4,8 +4,8 @@
 #include <string>
 #include <utility>
 
+#include "model/codec.hpp"
 #include "model/wal_padding.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo {
 

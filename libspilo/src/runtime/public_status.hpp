@@ -5,8 +5,8 @@
 #include <string>
 #include <string_view>
 
-#include "spilo/ha/machine.hpp"
-#include "spilo/runtime/status_board.hpp"
+#include "ha/machine.hpp"
+#include "runtime/status_board.hpp"
 
 namespace spilo {
 

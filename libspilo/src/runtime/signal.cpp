@@ -1,4 +1,4 @@
-#include "spilo/runtime/signal.hpp"
+#include "runtime/signal.hpp"
 
 namespace spilo {
 

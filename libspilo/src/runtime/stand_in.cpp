@@ -6,8 +6,8 @@
 #include <boost/asio/this_coro.hpp>
 
 #include "ha/promise.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/runtime/pause.hpp"
+#include "model/codec.hpp"
+#include "runtime/pause.hpp"
 
 namespace spilo {
 

@@ -7,12 +7,12 @@
 #include <utility>
 #include <vector>
 
+#include "ha/machine.hpp"
+#include "ports/postgres.hpp"
+#include "runtime/signal.hpp"
+#include "runtime/status_board.hpp"
 #include "spilo/core/log.hpp"
-#include "spilo/ha/machine.hpp"
 #include "spilo/ports/clock.hpp"
-#include "spilo/ports/postgres.hpp"
-#include "spilo/runtime/signal.hpp"
-#include "spilo/runtime/status_board.hpp"
 
 namespace spilo {
 

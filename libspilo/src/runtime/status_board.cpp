@@ -1,9 +1,9 @@
-#include "spilo/runtime/status_board.hpp"
+#include "runtime/status_board.hpp"
 
 #include <algorithm>
 #include <utility>
 
-#include "spilo/core/assert.hpp"
+#include "core/assert.hpp"
 
 namespace spilo {
 

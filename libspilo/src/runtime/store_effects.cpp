@@ -5,7 +5,7 @@
 #include <string>
 #include <utility>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo {
 

@@ -4,9 +4,9 @@
 
 #include <string>
 
-#include "spilo/runtime/cluster_store.hpp"
-#include "spilo/runtime/lease_keeper.hpp"
-#include "spilo/runtime/signal.hpp"
+#include "runtime/cluster_store.hpp"
+#include "runtime/lease_keeper.hpp"
+#include "runtime/signal.hpp"
 #include "supervisor_context.hpp"
 
 namespace spilo {

@@ -1,4 +1,4 @@
-#include "spilo/runtime/supervisor.hpp"
+#include "runtime/supervisor.hpp"
 
 #include <fmt/format.h>
 
@@ -10,6 +10,7 @@
 #include <map>
 #include <utility>
 
+#include "core/assert.hpp"
 #include "fencing.hpp"
 #include "leader_prober.hpp"
 #include "model/upgrade.hpp"
@@ -17,11 +18,10 @@
 #include "peer_effects.hpp"
 #include "postgres_effects.hpp"
 #include "public_status.hpp"
-#include "spilo/core/assert.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/lease_keeper.hpp"
-#include "spilo/runtime/signal.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/call_set.hpp"
+#include "runtime/lease_keeper.hpp"
+#include "runtime/signal.hpp"
+#include "runtime/with_deadline.hpp"
 #include "store_effects.hpp"
 
 namespace spilo {
@@ -297,12 +297,6 @@ Async<int> Supervisor::run() {
       impl->logger.warning("the session was not ended, it will expire: {}", ended.error().text());
   }
   co_return impl->outcome;
-}
-
-Async<std::pair<int, std::string>> Supervisor::ask(ha::OperatorRequest request) {
-  const auto reply = co_await serve(std::move(request));
-  if (reply.has_error()) co_return reply.error();
-  co_return std::pair(reply->status, reply->text);
 }
 
 Async<ha::Reply> Supervisor::serve(ha::OperatorRequest request) {

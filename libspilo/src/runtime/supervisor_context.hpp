@@ -5,10 +5,10 @@
 #include <functional>
 #include <memory>
 
+#include "ha/machine.hpp"
+#include "runtime/call_set.hpp"
+#include "runtime/supervisor.hpp"
 #include "spilo/core/log.hpp"
-#include "spilo/ha/machine.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/supervisor.hpp"
 
 namespace spilo {
 

@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 #include "model/supported_versions.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::upgrade {
 namespace {

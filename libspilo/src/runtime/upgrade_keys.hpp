@@ -6,7 +6,7 @@
 #include <string>
 
 #include "model/upgrade.hpp"
-#include "spilo/runtime/cluster_store.hpp"
+#include "runtime/cluster_store.hpp"
 
 namespace spilo::upgrade {
 

@@ -7,10 +7,10 @@
 #include <array>
 
 #include "leader_change.hpp"
+#include "model/codec.hpp"
 #include "model/fitness.hpp"
 #include "model/verification.hpp"
 #include "rest/status_facts.hpp"
-#include "spilo/model/codec.hpp"
 #include "verdict.hpp"
 
 namespace spilo::page {

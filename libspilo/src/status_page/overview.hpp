@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "report.hpp"
-#include "spilo/runtime/status_board.hpp"
+#include "runtime/status_board.hpp"
 
 namespace spilo::page {
 

@@ -7,7 +7,7 @@
 
 #include "overview.hpp"
 #include "rest/body.hpp"
-#include "spilo/rest/target.hpp"
+#include "rest/target.hpp"
 #include "survey.hpp"
 #include "web_files.hpp"
 

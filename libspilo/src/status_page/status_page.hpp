@@ -3,10 +3,10 @@
 
 #include <memory>
 
-#include "spilo/net/http.hpp"
-#include "spilo/rest/http_server.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/status_board.hpp"
+#include "net/http.hpp"
+#include "rest/http_server.hpp"
+#include "runtime/call_set.hpp"
+#include "runtime/status_board.hpp"
 
 namespace spilo::page {
 

@@ -11,10 +11,10 @@
 #include <string>
 #include <vector>
 
+#include "net/http.hpp"
 #include "report.hpp"
-#include "spilo/net/http.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/status_board.hpp"
+#include "runtime/call_set.hpp"
+#include "runtime/status_board.hpp"
 
 namespace spilo::page {
 

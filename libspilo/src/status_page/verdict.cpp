@@ -6,13 +6,13 @@
 #include <utility>
 
 #include "control/base/member_word.hpp"
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
 #include "model/fitness.hpp"
 #include "model/upgrade.hpp"
 #include "model/verification.hpp"
 #include "model/writes.hpp"
 #include "rest/forecast.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::page {
 namespace {

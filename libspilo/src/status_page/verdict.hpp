@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "model/cluster_view.hpp"
 #include "report.hpp"
-#include "spilo/model/cluster_view.hpp"
 
 namespace spilo::page {
 

@@ -1,6 +1,6 @@
-// A small program, as a user of the installed library would write it. It runs an election on the
-// simulated store, uses an SQLite store, and creates a node. The election needs the smallest part
-// of the library, the node needs all of it.
+// A small program with its own executor, as a user of the installed library would write it. It runs
+// an election, uses a store, and creates a node. The election needs the smallest part of the
+// library, the node needs all of it.
 #include <fmt/format.h>
 
 #include <boost/asio/co_spawn.hpp>
@@ -9,12 +9,15 @@
 #include <string>
 
 #include "spilo/config/load.hpp"
-#include "spilo/guard/process_guard.hpp"
 #include "spilo/node/node.hpp"
 #include "spilo/open_store.hpp"
 #include "spilo/runtime/election.hpp"
 #include "spilo/runtime/system_clock.hpp"
-#include "spilo/testing/sim_dcs.hpp"
+
+// No installed header declares this function, with which a node looks for its guard.
+namespace spilo {
+Result<std::string> find_guard_program();
+}
 
 using namespace spilo;
 using namespace std::chrono_literals;
@@ -25,11 +28,17 @@ void rethrow(std::exception_ptr failure) {
   if (failure) std::rethrow_exception(failure);
 }
 
-std::string elect() {
-  testing::SimWorld world(1);
-  const auto node = world.add_node("n1");
-  testing::SimDcs dcs(world);
-  testing::SimStore store(dcs, node, Scope("demo"));
+OpenedStore open(boost::asio::io_context& io, Clock& clock, const std::string& file) {
+  StoreRequest request;
+  request.options = *config::parse_store_url("sqlite://" + file);
+  request.options.scope = Scope("demo");
+  return open_store(io.get_executor(), clock, request).value();
+}
+
+std::string elect(const std::string& file) {
+  boost::asio::io_context io(1);
+  SystemClock clock(io.get_executor());
+  const auto opened = open(io, clock, file);
   Election::Options options;
   options.self = NodeName("n1");
   Election::Listener listener;
@@ -37,12 +46,14 @@ std::string elect() {
   listener.acquired = [&](std::uint64_t token) { won = token > 0; };
   listener.at_risk = [](TimePoint) {};
   listener.lost = [](std::uint64_t, std::string) {};
-  Election election(world.executor(node), store, world.clock(node), options, listener);
-  boost::asio::co_spawn(world.executor(node),
-                        election.run(),
-                        [](std::exception_ptr failure, Result<void>) { rethrow(failure); });
-  world.run_until([&] { return won; }, 30s);
-  world.crash(node);
+  Election election(io.get_executor(), *opened.store, clock, options, listener);
+  boost::asio::co_spawn(io, election.run(), [&](std::exception_ptr failure, Result<void>) {
+    rethrow(failure);
+    io.stop();
+  });
+  while (!won && io.run_one_for(5min) > 0) continue;
+  election.stop();
+  io.run();
   return won ? "n1 leads with a token" : "no node leads";
 }
 
@@ -60,13 +71,9 @@ boost::asio::awaitable<void> write_and_read(dcs::Store& store, Clock& clock, std
 std::string use_store(const std::string& file) {
   boost::asio::io_context io(1);
   SystemClock clock(io.get_executor());
-  StoreRequest request;
-  request.options = *config::parse_store_url("sqlite://" + file);
-  request.options.scope = Scope("demo");
-  auto opened = open_store(io.get_executor(), clock, request);
-  if (opened.has_error()) return opened.error().text();
+  const auto opened = open(io, clock, file);
   std::string text;
-  boost::asio::co_spawn(io, write_and_read(*opened->store, clock, text), rethrow);
+  boost::asio::co_spawn(io, write_and_read(*opened.store, clock, text), rethrow);
   io.run();
   return text;
 }
@@ -75,9 +82,9 @@ std::string make_node() {
   boost::asio::io_context io(1);
   SystemClock clock(io.get_executor());
   config::Config configuration;
-  configuration.identity.node = NodeName("n1");
+  configuration.store.scope = Scope("demo");
   Node node(io.get_executor(), clock, std::move(configuration), Logger());
-  return "a node named " + node.config().identity.node.str();
+  return "a node of " + node.config().store.scope.str();
 }
 
 }  // namespace
@@ -86,7 +93,7 @@ int main(int argc, char** argv) {
   if (argc != 2) return 2;
   const auto guard = find_guard_program();
   fmt::print("{}\nsqlite: {}\n{}\nguard: {}\n",
-             elect(),
+             elect(argv[1]),
              use_store(argv[1]),
              make_node(),
              guard.has_value() ? *guard : guard.error().text());

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "rest/status_json.hpp"
 #include "sim/cluster_bench.hpp"
-#include "spilo/rest/status_json.hpp"
 #include "status_page/verdict.hpp"
 
 using namespace spilo;
@@ -20,7 +20,7 @@ constexpr Duration settles = 15s;  // until the store and all members show a cha
 
 // A healthy cluster of a leader and the replicas `first` and `second`.
 struct Trio {
-  explicit Trio(SimCluster::Options chosen) : cluster(std::move(chosen)) {
+  explicit Trio(Simulation::Options chosen) : cluster(std::move(chosen)) {
     cluster.restart_after = 0s;
     cluster.world().run_for(settles);
     leader = cluster.leader().value();

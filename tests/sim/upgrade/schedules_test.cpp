@@ -8,8 +8,8 @@
 #include <cstdlib>
 #include <set>
 
+#include "model/keys.hpp"
 #include "sim_agent.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::test {
 namespace {

@@ -3,14 +3,15 @@
 
 #include <deque>
 
+#include "config/node_options.hpp"
+#include "model/codec.hpp"
 #include "node/upgrade/interlude.hpp"
+#include "rest/status_json.hpp"
+#include "runtime/call_set.hpp"
+#include "runtime/supervisor.hpp"
 #include "sim_host.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/rest/status_json.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/supervisor.hpp"
-#include "spilo/testing/sim_dcs.hpp"
-#include "spilo/testing/sim_peers.hpp"
+#include "testing/world/sim_dcs.hpp"
+#include "testing/world/sim_peers.hpp"
 
 namespace spilo::test {
 
@@ -35,7 +36,7 @@ struct UpgradeSite {
 class UpgradingAgent {
  public:
   UpgradingAgent(UpgradeSite& site, UpgradeMachine& machine) : site_(site), machine_(machine) {
-    auto& id = config_.identity;
+    auto& id = config_.node->identity;
     id.node = NodeName(name());
     id.scope = site.scope;
     id.conn_url = "postgres://" + name() + ":5432/postgres";
@@ -93,7 +94,7 @@ class UpgradingAgent {
 
   Async<int> supervise(ClusterView view) {
     const Ports ports{clock_, store_, postgres_, peers_, machine_.guard, watchdog_, board_};
-    supervisor_ = &supervisors_.emplace_back(ports, config_.identity, log_);
+    supervisor_ = &supervisors_.emplace_back(ports, config_.node->identity, log_);
     supervisor_->post(ha::ClusterRead{view});
     calls_->start(node::attend_upgrades(context_));
     const auto status = co_await supervisor_->run();
@@ -127,7 +128,7 @@ class UpgradingAgent {
   boost::asio::awaitable<PeerStatus> answer_probe() {
     if (supervisor_ != nullptr) co_await supervisor_->refresh(20ms, clock_.now() + 500ms);
     const auto body = rest::patroni_json(*board_.get(), {clock_.now(), clock_.wall_now()});
-    auto status = codec::parse_peer_status(config_.identity.node, json::dump(body));
+    auto status = codec::parse_peer_status(config_.node->identity.node, json::dump(body));
     status.named = true;
     co_return status;
   }

@@ -5,8 +5,8 @@
 #include <optional>
 
 #include "node/upgrade/host.hpp"
-#include "spilo/testing/sim_guard.hpp"
-#include "spilo/testing/sim_postgres.hpp"
+#include "testing/world/sim_guard.hpp"
+#include "testing/world/sim_postgres.hpp"
 
 namespace spilo::test {
 

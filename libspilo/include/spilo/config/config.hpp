@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // The configuration of one node as typed values. config/load.hpp reads it from Patroni's YAML keys
 // and PATRONI_* variables.
 //
@@ -10,16 +9,16 @@
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <string>
 #include <utility>
 #include <variant>
 #include <vector>
 
+#include "spilo/core/ids.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/core/time.hpp"
-#include "spilo/ha/facts.hpp"
-#include "spilo/pg/options.hpp"
 
 namespace spilo::config {
 
@@ -178,10 +177,28 @@ struct CtlOptions {
   bool operator==(const CtlOptions&) const = default;
 };
 
+// The settings of the state machine and of PostgreSQL. Only the library reads them.
+struct NodeOptions;
+
+// Owns one NodeOptions, and is copied and compared like it.
+class NodeOptionsPointer {
+ public:
+  NodeOptionsPointer();
+  NodeOptionsPointer(const NodeOptionsPointer& other);
+  NodeOptionsPointer& operator=(const NodeOptionsPointer& other);
+  ~NodeOptionsPointer();
+
+  NodeOptions* operator->() noexcept { return options_.get(); }
+  const NodeOptions* operator->() const noexcept { return options_.get(); }
+  bool operator==(const NodeOptionsPointer& other) const;
+
+ private:
+  std::unique_ptr<NodeOptions> options_;  // never null
+};
+
 struct Config {
-  ha::Identity identity;
+  NodeOptionsPointer node;
   StoreOptions store;
-  pg::PgOptions postgresql;
   RestOptions restapi;
   bool guard = true;
   WatchdogOptions watchdog;

@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // Reads configuration files and environment variables into a Config. Reports all problems at once,
 // not only the first one.
 //

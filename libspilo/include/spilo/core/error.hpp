@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // Errors are values: every operation of the library that can fail returns Result<T>. Exceptions are
 // thrown only for bugs and if there is no memory. They never pass through a port (an interface in
 // ports/).

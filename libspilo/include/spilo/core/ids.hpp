@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // Each kind of identifier has its own type: a NodeName cannot be passed where a Scope is expected.
 #pragma once
 

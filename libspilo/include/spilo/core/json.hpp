@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // A JSON value that keeps the order of its keys. This type is also used for YAML documents
 // (config/yaml.hpp), the cluster's configuration and the bodies of REST requests. Boost.JSON parses
 // the text, but no public header includes it.

@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // A logger is a value: a level and a function that writes the messages. There is no global logger.
 // Each class that logs gets its logger from its creator.
 #pragma once

@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // Types for points in time and durations. The clock type MonotonicTime has no now(): only the
 // interface Clock (ports/clock.hpp) tells the time. So the code without I/O cannot read a clock,
 // and the simulator can set the time.

@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // Versions of keys in a store. They are defined in core/ and not together with the store's
 // interface, because the decisions in ha/ contain versions, too.
 #pragma once

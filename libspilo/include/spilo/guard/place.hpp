@@ -1,4 +1,4 @@
-// Internal: tells a statically linked node where the library is installed, so that it finds the
+// Tells a statically linked node where the library is installed, so that it finds the
 // program spilo-guard there. The compiler of the user's program knows the path of this header.
 #pragma once
 

@@ -1,4 +1,3 @@
-// Internal.
 // Writes the log to standard error, or to files that are rotated by size.
 #pragma once
 

@@ -1,4 +1,3 @@
-// Advanced API.
 // One complete member of a cluster: the store, PostgreSQL, its guard, the other members, the REST
 // interface, and the supervisor that runs them. spilod is this class with a main(). One process can
 // have several nodes.
@@ -20,11 +19,11 @@
 #include "spilo/core/log.hpp"
 #include "spilo/guard/place.hpp"
 #include "spilo/ports/clock.hpp"
-#include "spilo/runtime/status_board.hpp"
-#include "spilo/runtime/supervisor.hpp"
 
 namespace spilo {
 
+class StatusBoard;
+class Supervisor;
 struct OpenedStore;   // defined in spilo/open_store.hpp
 struct StoreRequest;  // defined in spilo/open_store.hpp
 
@@ -77,7 +76,7 @@ class Node {
   void before_planned_stop(std::function<Async<void>(std::string reason)> prepare);
 
   const config::Config& config() const noexcept;
-  // The status is empty until the node is ready.
+  // These two types are private to the library. The status is empty until the node is ready.
   StatusBoard& board() noexcept;
   // Null until the node is ready, and after run() has ended.
   Supervisor* supervisor() noexcept;

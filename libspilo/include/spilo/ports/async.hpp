@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // The return type of every asynchronous operation of the library.
 #pragma once
 

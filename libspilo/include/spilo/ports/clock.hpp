@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // The clock port: the library reads the time only through this class.
 #pragma once
 

@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // The store port: the operations that libspilo needs of a consensus store. Each backend implements
 // them. The conformance suite (spilo/testing/dcs_conformance.hpp) tests their exact behaviour.
 #pragma once

@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // The registry port: a service catalogue, such as Consul's, in which a node publishes its addresses
 // and its role for clients. No decision of libspilo depends on the catalogue.
 #pragma once

@@ -1,4 +1,3 @@
-// Advanced API.
 // Leader election on any dcs::Store, for programs that need only this part of libspilo. The nodes
 // of a PostgreSQL cluster do not use this class. But they use the same LeaseKeeper, and calculate
 // the deadline in the same way.

@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // The real clock. It uses CLOCK_BOOTTIME, which continues while the machine is suspended, so that a
 // lease also expires during that time.
 #pragma once

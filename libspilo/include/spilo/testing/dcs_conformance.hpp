@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // Defines the behaviour of dcs::Store in code, as named cases. Every adapter must pass them,
 // whether it belongs to libspilo or is your own.
 //

@@ -1,4 +1,3 @@
-// For authors of stores and tests.
 // The common part of all conformance Subjects for stores with real files or servers: a real
 // io_context and the real clock.
 //

@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <vector>
 
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/operations.hpp"
+#include "model/keys.hpp"
+#include "runtime/operations.hpp"
 
 namespace spilo::control {
 namespace {

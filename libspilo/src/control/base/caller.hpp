@@ -14,10 +14,10 @@
 
 #include "control/base/stop.hpp"
 #include "model/reported_decisions.hpp"
+#include "runtime/call_set.hpp"
+#include "runtime/with_deadline.hpp"
 #include "spilo/ports/async.hpp"
-#include "spilo/runtime/call_set.hpp"
 #include "spilo/runtime/system_clock.hpp"
-#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::control {
 

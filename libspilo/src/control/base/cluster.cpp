@@ -9,11 +9,11 @@
 #include "control/base/counted_store.hpp"
 #include "control/base/uncoded_answer.hpp"
 #include "model/cluster_document.hpp"
+#include "model/codec.hpp"
 #include "model/fitness.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/net/http_peers.hpp"
+#include "net/http_peers.hpp"
+#include "runtime/with_deadline.hpp"
 #include "spilo/open_store.hpp"
-#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::control {
 namespace {

@@ -9,10 +9,10 @@
 
 #include "control/base/caller.hpp"
 #include "control/base/settings.hpp"
-#include "spilo/model/cluster_view.hpp"
-#include "spilo/model/reply_code.hpp"
-#include "spilo/net/http.hpp"
-#include "spilo/runtime/cluster_store.hpp"
+#include "model/cluster_view.hpp"
+#include "model/reply_code.hpp"
+#include "net/http.hpp"
+#include "runtime/cluster_store.hpp"
 
 namespace spilo::control {
 

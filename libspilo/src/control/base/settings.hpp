@@ -4,8 +4,8 @@
 
 #include <string>
 
+#include "net/http.hpp"
 #include "spilo/config/load.hpp"
-#include "spilo/net/http.hpp"
 
 namespace spilo::control {
 

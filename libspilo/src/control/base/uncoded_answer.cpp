@@ -1,43 +1,34 @@
-// The texts in this file are those of released programs. They do not change with our messages.
+// The texts in this file are Patroni's.
 #include "control/base/uncoded_answer.hpp"
 
 namespace spilo::control {
 namespace {
 
-bool answer_mentions(const Answer& answer, std::string_view text) {
-  return answer.body.find(text) != std::string::npos ||
-         answer.reason.find(text) != std::string::npos;
+bool mentions(const Answer& answer, std::string_view text) {
+  return answer.body.find(text) != std::string::npos;
 }
 
 bool leaves_doubt(const Answer& answer) {
   // A proxy has lost the node's answer.
   if (answer.status == 502 || answer.status == 504) return true;
   // Patroni gives no reason. Its write may have been done.
-  if (answer.body == "failed to write failover key into DCS" && answer.reason.empty()) return true;
-  // A node quotes the error of its store, or why it stopped waiting for its own server.
-  return answer_mentions(answer, "no answer, it may or may not have been done") ||
-         answer_mentions(answer, "it was cancelled");
+  return answer.body == "failed to write failover key into DCS";
 }
 
 ReplyCode code_of_server_error(const Answer& answer, std::string_view sentence) {
   if (sentence.starts_with("restart failed: ")) return ReplyCode::failed;
-  if (sentence == "postgres is still starting" || answer_mentions(answer, "status unknown"))
+  if (sentence == "postgres is still starting" || mentions(answer, "status unknown"))
     return ReplyCode::in_progress;
   if (leaves_doubt(answer)) return ReplyCode::in_doubt;
-  if (sentence != "Switchover failed" && sentence != "Failover failed") return ReplyCode::refused;
-
-  // After "PostgreSQL did not stop" and "PostgreSQL is running again", the request has interrupted
-  // the leader's server.
-  const bool untouched = answer.reason.starts_with("switchover refused: ") &&
-                         !answer.reason.starts_with("switchover refused: PostgreSQL ");
-  return untouched ? ReplyCode::no_candidate : ReplyCode::failed;
+  const bool failed = sentence == "Switchover failed" || sentence == "Failover failed";
+  return failed ? ReplyCode::failed : ReplyCode::refused;
 }
 
 }  // namespace
 
 ReplyCode code_of_uncoded(const Answer& answer) {
   if (answer.ok())
-    return answer_mentions(answer, " instead of ") ? ReplyCode::other_leader : ReplyCode::done;
+    return mentions(answer, " instead of ") ? ReplyCode::other_leader : ReplyCode::done;
 
   const auto sentence = brief(answer);
   if (sentence.ends_with(" already in progress")) return ReplyCode::busy;

@@ -1,4 +1,4 @@
-// Patroni, proxies and agents before version 0.3.0 send no ReplyCode.
+// Patroni and proxies send no ReplyCode.
 #pragma once
 
 #include "control/base/cluster.hpp"

@@ -20,7 +20,7 @@ bool may_be_promoted(const ClusterView& view,
          (zone.empty() || member.zone == zone);
 }
 
-// Patroni and older agents take the path for a health check, whose body lacks `unfit`.
+// Patroni takes the path for a health check, whose body lacks `unfit`.
 void ask_for_fitness(Cluster& cluster, const std::vector<Member*>& members) {
   auto& caller = cluster.caller();
   const auto deadline = caller.in(std::chrono::seconds(2));

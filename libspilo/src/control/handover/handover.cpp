@@ -8,8 +8,8 @@
 #include "control/base/member_word.hpp"
 #include "control/handover/late_request.hpp"
 #include "control/inspect/phase_watch.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 
 namespace spilo::control {
 namespace {
@@ -79,14 +79,14 @@ HandoverReport from_answer(Caller& caller, const HandoverRequest& request, const
   return {refusal_of(out.code, out.text, answer)};
 }
 
-// Patroni and older agents would ignore `no_terminate`.
+// Patroni would ignore `no_terminate`.
 void require_hold(Cluster& cluster, const ClusterView& view, const std::string& leader) {
   if (const auto* member = view.member(NodeName(leader))) {
     const auto status = status_in(ask_all(cluster, {*member}, "/patroni", 3s).front());
     if (status.find_path("spilo.can_hold") != nullptr) return;
   }
   throw Stop(Exit::refused,
-             fmt::format("--no-terminate needs libspilo 0.3.0 or later on the leader, but {} runs "
+             fmt::format("--no-terminate needs libspilo on the leader, but {} runs "
                          "another agent or does not answer. Nothing was changed.",
                          leader));
 }

@@ -143,7 +143,7 @@ std::string undone_by_failback(const ClusterView& view, const HandoverRequest& r
 std::vector<std::string> sessions_lost_by_switchover(Cluster& cluster, const ClusterView& view) {
   const auto* leader = view.member(NodeName(holder(view)));
   if (leader == nullptr) return {};
-  // Patroni and older agents take the path for a health check, whose body lacks these keys.
+  // Patroni takes the path for a health check, whose body lacks these keys.
   auto& caller = cluster.caller();
   const auto deadline = caller.in(std::chrono::seconds(15));
   const auto answer =

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "control/base/member_word.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 
 namespace spilo::control {
 

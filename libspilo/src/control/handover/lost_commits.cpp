@@ -9,9 +9,9 @@
 #include <utility>
 #include <vector>
 
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
 #include "model/wal_padding.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::control {
 namespace {

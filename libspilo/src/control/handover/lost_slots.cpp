@@ -8,7 +8,7 @@
 
 #include "control/base/member_word.hpp"
 #include "model/logical_consumers.hpp"
-#include "spilo/model/shell_word.hpp"
+#include "model/shell_word.hpp"
 
 namespace spilo::control {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "control/base/member_request.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 
 namespace spilo::control {
 

@@ -8,10 +8,10 @@
 
 #include "control/base/member_word.hpp"
 #include "control/inspect/zone_checks.hpp"
+#include "model/codec.hpp"
 #include "model/silence_timeout.hpp"
+#include "model/spelling.hpp"
 #include "model/unknown_keys.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::control {
 namespace {
@@ -177,7 +177,6 @@ std::vector<doctor::Finding> findings_of_silence(const ClusterView& view,
     if (answer.find("findings") == nullptr) continue;
     out.member = name.str();
     const auto result = answer.get_string("leader_probe");
-    if (result.empty()) unarmed({"the member runs libspilo before 0.4.0", "Update its agent"});
     if (result == "interrupted" || result == "silent")
       unarmed(
           {"the member's probes of the leader have failed within the last ttl",
@@ -231,11 +230,11 @@ std::vector<doctor::Finding> findings_in(const Result<Answer>& answer, const Nod
     return skipped(fmt::format("The agent refuses this client: {}.", brief(*answer)),
                    "Set restapi.authentication on each node, and use a node's file for spiloctl.");
 
-  // Other agents take an unknown path for a health check.
+  // Patroni takes an unknown path for a health check.
   const auto document = status_in(answer);
   const auto* rows = document.find("findings");
   if (rows == nullptr || !rows->is_array())
-    return skipped("The member runs Patroni, or libspilo before 0.3.0.", "Update its agent.");
+    return skipped("The member runs Patroni.", "Move it to libspilo.");
 
   for (const auto& row : *rows->as_array()) {
     auto level = doctor::Level::problem;

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "control/base/member_word.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::control {
 

@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <set>
 
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
 #include "model/zones.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::control {
 namespace {

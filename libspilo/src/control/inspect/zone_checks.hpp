@@ -4,8 +4,8 @@
 #include <map>
 #include <vector>
 
+#include "model/cluster_view.hpp"
 #include "model/doctor.hpp"
-#include "spilo/model/cluster_view.hpp"
 
 namespace spilo::control {
 

@@ -11,9 +11,9 @@
 #include <cstring>
 
 #include "control/base/cluster.hpp"
+#include "model/keys.hpp"
 #include "os/keeper.hpp"
 #include "runtime/named_election.hpp"
-#include "spilo/model/keys.hpp"
 #include "spilo/open_store.hpp"
 
 namespace spilo::control {

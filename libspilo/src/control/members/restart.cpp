@@ -6,7 +6,7 @@
 
 #include "control/base/member_request.hpp"
 #include "control/inspect/phase_watch.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::control {
 

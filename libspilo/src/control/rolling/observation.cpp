@@ -4,10 +4,10 @@
 #include <array>
 #include <cstdlib>
 
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
 #include "model/fitness.hpp"
 #include "model/upgrade.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::control::rolling {
 namespace {

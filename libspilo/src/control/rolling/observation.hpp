@@ -5,7 +5,7 @@
 #include <string>
 
 #include "control/rolling/order.hpp"
-#include "spilo/model/cluster_view.hpp"
+#include "model/cluster_view.hpp"
 
 namespace spilo::control::rolling {
 

@@ -12,7 +12,7 @@
 #include "control/handover/lost_slots.hpp"
 #include "control/members/restart.hpp"
 #include "control/rolling/observation.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::control {
 namespace {

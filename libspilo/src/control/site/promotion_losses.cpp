@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/site_timelines.hpp"
+#include "model/site_timelines.hpp"
 
 namespace spilo::control {
 

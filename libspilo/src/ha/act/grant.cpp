@@ -1,6 +1,6 @@
 // The gate for all requests for the lock, and the keys that a grant writes.
 #include "act/act.hpp"
-#include "spilo/core/assert.hpp"
+#include "core/assert.hpp"
 
 namespace spilo::ha {
 namespace {

@@ -1,7 +1,7 @@
 // Starts tasks and kills the server. A rule chooses the task; this file adds the facts that protect
 // the data and the commits during that task.
 #include "act/act.hpp"
-#include "spilo/core/assert.hpp"
+#include "core/assert.hpp"
 
 namespace spilo::ha {
 namespace {

@@ -2,9 +2,9 @@
 #pragma once
 
 #include "base/inquiry.hpp"
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/sync_names.hpp"
+#include "model/sync_names.hpp"
 
 namespace spilo::ha {
 

@@ -13,7 +13,7 @@
 #include <algorithm>
 #include <optional>
 
-#include "spilo/ha/machine.hpp"
+#include "ha/machine.hpp"
 
 namespace spilo::ha {
 

@@ -46,7 +46,8 @@ bool owes_fence(const Situation& s) {
 
 bool lacks_fence(const Situation& s, const PeerStatus& peer) {
   if (s.id.plant.vote_of_earlier_term && peer.ballot.fenced_in != 0) return false;
-  // The vote of an older agent counts without a fence. Only the lease protects commits then.
+  // The vote of a member that can't fence, such as Patroni, counts without a fence. Only the
+  // lease protects commits then.
   return elects_with_fence(s) && s.cluster->sync.names(peer.node) && can_fence(s, peer.node) &&
          peer.ballot.fenced_in != s.cluster->term.number;
 }

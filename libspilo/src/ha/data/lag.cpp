@@ -2,21 +2,13 @@
 #include "data/parts.hpp"
 #include "model/wal_padding.hpp"
 
-namespace spilo::ha {
-
-// The padding before Memory::optime_heard.
-struct HeardPadding {
-  WalPadding ranges;
-  bool operator==(const HeardPadding&) const = default;
-};
-
-namespace data {
+namespace spilo::ha::data {
 namespace {
 
 const WalPadding& padding_of_leader(const Situation& s) {
   if (s.lock_mine && !s.node->padding.empty()) return s.node->padding;
   const auto& status = s.cluster->status;
-  return s.mem.optime_heard > status.optime ? (*s.mem.padding_heard).ranges : status.padding;
+  return s.mem.optime_heard > status.optime ? s.mem.padding_heard.ranges : status.padding;
 }
 
 }  // namespace
@@ -32,9 +24,7 @@ Lsn least_to_lead(const Situation& s, Lsn end) {
 void note_heard_padding(Update& u, const FailsafeQuestion& question) {
   // A leader whose server hangs knows no padding.
   const bool repeats = question.optime == u.mem.optime_heard && !question.padding.empty();
-  if (question.optime > u.mem.optime_heard || repeats)
-    u.memory.padding_heard.set({question.padding});
+  if (question.optime > u.mem.optime_heard || repeats) u.memory.padding_heard = {question.padding};
 }
 
-}  // namespace data
-}  // namespace spilo::ha
+}  // namespace spilo::ha::data

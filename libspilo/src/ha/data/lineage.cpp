@@ -1,6 +1,6 @@
 // Whether a log is on the cluster's history.
 #include "data/parts.hpp"
-#include "spilo/model/site_timelines.hpp"
+#include "model/site_timelines.hpp"
 
 namespace spilo::ha::data {
 

@@ -2,23 +2,15 @@
 // position from the key `term`.
 #include "data/parts.hpp"
 
-namespace spilo::ha {
-
-struct ReleasedLog {
-  std::uint64_t grant = 0;  // Term::number of that leader; zero: none is known
-  LogPosition end = {};
-  bool operator==(const ReleasedLog&) const = default;
-};
-
-namespace data {
+namespace spilo::ha::data {
 
 void note_released_log(Update& u, const Term& term) {
   if (term.released && term.end != Lsn{})
-    u.memory.released_log.set({term.number, {term.end_timeline, term.end}});
+    u.memory.released_log = {term.number, {term.end_timeline, term.end}};
 }
 
 bool shares_released_log(const Situation& s) {
-  const auto& released = *s.mem.released_log;
+  const auto& released = s.mem.released_log;
   const auto& term = s.cluster->term;
   if (s.restored || s.paused || released.grant == 0 || term.number != released.grant + 1)
     return false;
@@ -28,5 +20,4 @@ bool shares_released_log(const Situation& s) {
   return term.lsn_timeline == TimelineId{} && of_leader == released.end && own == released.end;
 }
 
-}  // namespace data
-}  // namespace spilo::ha
+}  // namespace spilo::ha::data

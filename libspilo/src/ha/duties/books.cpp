@@ -1,6 +1,6 @@
 // Keeps the leader's keys up to date.
 #include "duties/duties.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 
 namespace spilo::ha {
 namespace {

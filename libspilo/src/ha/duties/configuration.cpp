@@ -1,6 +1,6 @@
 // Applies the cluster's configuration, and writes it to a store that lacks it.
 #include "duties/duties.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 
 namespace spilo::ha {
 namespace {

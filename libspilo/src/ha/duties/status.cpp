@@ -1,6 +1,6 @@
 // Writes the key `status`: the positions of the leader and its standbys, the slots, and the pause.
 #include "duties/duties.hpp"
-#include "spilo/model/keys.hpp"
+#include "model/keys.hpp"
 
 namespace spilo::ha {
 namespace {

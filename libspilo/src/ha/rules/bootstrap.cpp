@@ -1,9 +1,9 @@
 // Rules for an empty data directory, and for a cluster that does not exist yet.
 #include <array>
 
+#include "model/keys.hpp"
 #include "model/zones.hpp"
 #include "rules/rules.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::ha {
 namespace {

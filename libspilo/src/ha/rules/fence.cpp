@@ -1,7 +1,7 @@
 // The steps around an election in a synchronous mode: a voter revokes the lock of a leader that is
 // gone or silent, the standbys fence themselves, and the winner fetches the WAL that it lacks.
+#include "model/keys.hpp"
 #include "rules/rules.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::ha {
 namespace {

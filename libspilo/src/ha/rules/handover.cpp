@@ -1,6 +1,6 @@
 // The end of a handover: the stopped primary releases the lock once a candidate has its log.
+#include "model/keys.hpp"
 #include "rules/rules.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::ha {
 namespace {

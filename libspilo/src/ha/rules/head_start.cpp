@@ -5,23 +5,15 @@
 
 namespace spilo::ha {
 
-struct HeadStart {
-  TimePoint since{};  // zero: it has not begun
-  // The end of the last primary's WAL. A grant whose promotion fails does not change it, so members
-  // that fail in turns get no new head start.
-  LogPosition after{};
-  bool operator==(const HeadStart&) const = default;
-};
-
 bool gives_head_start(Plan& plan, std::ptrdiff_t rivals) {
   const LogPosition after{plan.cluster->newest_timeline(), plan.cluster->status.optime};
-  const auto known = *plan.mem.head_start;
+  const auto known = plan.mem.head_start;
   if (known.since == TimePoint{} || known.after != after)
-    plan.memory.head_start.set({plan.now, after});
+    plan.memory.head_start = {plan.now, after};
 
   // A store that has failed this node's request may have failed those of the rivals, too.
   const auto refused_at = plan.f.lock_problem.empty() ? TimePoint{} : plan.f.lock_changed_at;
-  const auto since = std::max((*plan.mem.head_start).since, refused_at);
+  const auto since = std::max(plan.mem.head_start.since, refused_at);
 
   // A rival may have to wait for a ttl after its start, and then for another member's replay. Each
   // rival gets its own turn, so that the second best member goes before the third.

@@ -1,6 +1,6 @@
 // The beginning of a handover: the leader finds a candidate, and stops its server.
+#include "model/keys.hpp"
 #include "rules/rules.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::ha {
 namespace {

@@ -53,8 +53,6 @@ void note_failed_write(Update& u, const WriteFailed& event) {
     auto& failed = u.facts.failed_writes[event.kind];
     failed.not_before = u.now + times::write_retry(++failed.in_a_row, timing(u.id, u.f).loop_wait);
   }
-  if (error.is(errc::denied) || error.is(errc::invalid_argument) || error.is(errc::unsupported))
-    u.facts.write_refused_at = u.now;
   if (event.kind != InFlight::status && event.kind != InFlight::publish)
     u.facts.write_ended_at = u.now;
   note_change(u);

@@ -69,9 +69,7 @@ NameInUse name_in_use(const Identity& identity,
           api_url};
 }
 
-bool is_agent_named(const NodeName& name, int status, std::string_view body, const Scope& scope) {
-  // An agent before 0.2.0 answers with status 503 and no text, if all its connections are in use.
-  if (status == 503 && body.empty()) return scope.empty();
+bool is_agent_named(const NodeName& name, std::string_view body, const Scope& scope) {
   // A proxy that does not reach the agent answers by itself, without the key `patroni`. Such an
   // answer does not show that an agent runs.
   const auto document = json::parse(body);

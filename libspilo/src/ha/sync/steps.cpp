@@ -15,8 +15,8 @@
 // commits first wait for it, and then `sync` names it. To remove a standby, `sync` first drops it,
 // and then commits no longer wait for it. So an agent can go on from any state that an earlier
 // agent has left.
+#include "model/keys.hpp"
 #include "model/upgrade.hpp"
-#include "spilo/model/keys.hpp"
 #include "sync/sync.hpp"
 
 namespace spilo::ha::sync {

@@ -8,16 +8,6 @@
 
 namespace spilo::ha {
 
-struct Suspicion {
-  enum class Stage { asking, refused, gone };
-  std::uint64_t grant = 0;  // Term::number of the suspected leader; zero: there is no suspicion
-  TimePoint since{};
-  Stage stage = Stage::asking;
-  NodeName witness = {};  // for `gone`: another member that both addresses have refused
-  Member key = {};        // for `gone`: the leader's member key
-  bool operator==(const Suspicion&) const = default;
-};
-
 namespace writers {
 namespace {
 
@@ -31,7 +21,7 @@ constexpr Duration time_to_object = 200ms;
 
 // Returns the suspicion against the holder of the last grant. Null: there is none.
 const Suspicion* present_suspicion(const Facts& f, const Memory& mem) noexcept {
-  const auto& suspicion = *mem.suspicion;
+  const auto& suspicion = mem.suspicion;
   const bool applies = f.cluster && suspicion.grant == f.cluster->term.number;
   return applies && suspicion.grant != 0 ? &suspicion : nullptr;
 }
@@ -115,10 +105,13 @@ void note_lost_stream(Update& u, const NodeView& view) {
   const auto& before = u.f.node;
   if (!u.f.cluster || !before || before->streaming == view.streaming) return;
   if (view.streaming && view.fenced_in != 0) return;  // a fetch from another standby
-  if (view.streaming) return u.memory.suspicion.set({});
+  if (view.streaming) {
+    u.memory.suspicion = {};
+    return;
+  }
   // A task ends a stream on purpose.
   if (u.f.task || !view.has_started() || view.upstream != before->upstream) return;
-  u.memory.suspicion.set({.grant = u.f.cluster->term.number, .since = u.now});
+  u.memory.suspicion = {.grant = u.f.cluster->term.number, .since = u.now};
 }
 
 void check_suspicion(Inquiry& s, Memory& memory) {
@@ -137,7 +130,7 @@ void check_suspicion(Inquiry& s, Memory& memory) {
   if (suspicion.stage == Stage::asking && both_refuse(s, *leader, suspicion.since))
     suspicion.stage = Stage::refused;
   if (suspicion.stage == Stage::refused) hear_members(s, *leader, suspicion);
-  memory.suspicion.set(std::move(suspicion));
+  memory.suspicion = std::move(suspicion);
 }
 
 bool is_suspicious(const Situation& s) {
@@ -150,7 +143,7 @@ bool may_revoke(const Situation& s) {
 
 std::string evidence_for_revocation(const Situation& s) {
   if (!is_found_gone(s)) return evidence_of_silence(s);
-  const auto& witness = (*s.mem.suspicion).witness;
+  const auto& witness = s.mem.suspicion.witness;
   return fmt::format("its PostgreSQL and its agent refuse connections from this node{}",
                      witness.empty() ? ", and no other member reports that it reaches them"
                                      : " and from " + witness.str());
@@ -158,12 +151,12 @@ std::string evidence_for_revocation(const Situation& s) {
 
 TimePoint revoked_lock_free_at(const Situation& s) {
   if (!may_revoke(s)) return TimePoint::max();
-  const bool confirmed = is_found_silent(s) || !(*s.mem.suspicion).witness.empty();
+  const bool confirmed = is_found_silent(s) || !s.mem.suspicion.witness.empty();
   return s.mem.unlocked_since + (confirmed ? Duration{} : time_to_object);
 }
 
 const Member* key_of_revoked_leader(const Situation& s) {
-  const auto* key = unchanged_key(s, (*s.mem.suspicion).key);
+  const auto* key = unchanged_key(s, s.mem.suspicion.key);
   return key != nullptr ? key : unchanged_key(s, key_of_silenced_leader(s.mem));
 }
 

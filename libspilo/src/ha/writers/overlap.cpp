@@ -4,15 +4,7 @@
 
 #include "writers/parts.hpp"
 
-namespace spilo::ha {
-
-struct Overlap {
-  dcs::Version term;  // the value of `term` that `ends` comes from
-  TimePoint ends{};
-  bool operator==(const Overlap&) const = default;
-};
-
-namespace writers {
+namespace spilo::ha::writers {
 namespace {
 
 // Whether the lock is free although the lease of its last holder may last.
@@ -32,8 +24,8 @@ void note_overlap(Update& u) {
 
   // The age of the value is unknown, so its time counts from now.
   const auto& term = u.f.cluster->term;
-  if ((*u.mem.overlap).term != term.version)
-    u.memory.overlap.set(Overlap{term.version, u.now + term.overlap});
+  if (u.mem.overlap.term != term.version)
+    u.memory.overlap = Overlap{term.version, u.now + term.overlap};
 }
 
 std::chrono::milliseconds overlap_left(const Situation& s) {
@@ -43,7 +35,7 @@ std::chrono::milliseconds overlap_left(const Situation& s) {
 }
 
 TimePoint exclusive_from(const Memory& memory) noexcept {
-  return (*memory.overlap).ends;
+  return memory.overlap.ends;
 }
 
 TimePoint exclusive_until(const Identity& id, const Facts& f, const Memory& mem) noexcept {
@@ -59,5 +51,4 @@ TimePoint exclusive_until(const Identity& id, const Facts& f, const Memory& mem)
   return std::min(lease_ends, std::max(confirmed, mem.failsafe_until));
 }
 
-}  // namespace writers
-}  // namespace spilo::ha
+}  // namespace spilo::ha::writers

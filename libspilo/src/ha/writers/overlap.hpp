@@ -8,7 +8,7 @@
 // A node that releases the lock has stopped its server before, so its successor need not wait.
 #pragma once
 
-#include "spilo/ha/facts.hpp"
+#include "ha/facts.hpp"
 
 namespace spilo::ha::writers {
 

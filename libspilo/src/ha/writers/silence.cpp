@@ -10,22 +10,7 @@
 #include "model/silence_timeout.hpp"
 #include "writers/parts.hpp"
 
-namespace spilo::ha {
-
-struct Silence {
-  std::uint64_t grant = 0;  // Term::number of the probed leader
-  LeaderProbe result = LeaderProbe::off;
-  TimePoint since{};         // of `result`
-  TimePoint suspected_at{};  // the start of the present or the last suspicion
-  // When the first answer of each member to a question of that suspicion has arrived.
-  std::map<NodeName, TimePoint> first_answers = {};
-  // The last grant whose lock has vanished while its holder was silent, and that holder's key.
-  std::uint64_t silenced_in = 0;
-  Member silenced_key = {};
-  bool operator==(const Silence&) const = default;
-};
-
-namespace writers {
+namespace spilo::ha::writers {
 namespace {
 
 bool misses_answers(LeaderProbe result) noexcept {
@@ -33,21 +18,21 @@ bool misses_answers(LeaderProbe result) noexcept {
 }
 
 bool is_silenced(const Facts& f, const Memory& mem) noexcept {
-  const auto grant = (*mem.silence).silenced_in;
+  const auto grant = mem.silence.silenced_in;
   return grant != 0 && f.cluster && !f.cluster->leader && f.cluster->term.number == grant;
 }
 
 // After a stall of the whole network each member finds the leader silent. So an answer counts only
 // if the network has worked for a while before its question, and the probes had time to succeed.
 TimePoint answers_count_from(const Situation& s, TimePoint first_answer) {
-  return s.id.plant.no_second_answer ? (*s.mem.silence).suspected_at
+  return s.id.plant.no_second_answer ? s.mem.silence.suspected_at
                                      : first_answer + s.config.silence_timeout * 2 / 5;
 }
 
 // Returns the other members that find the leader silent. Empty also if one member objects.
 std::vector<NodeName> confirming_members(const Situation& s) {
   std::vector<NodeName> confirming;
-  for (const auto& [name, first_answer] : (*s.mem.silence).first_answers) {
+  for (const auto& [name, first_answer] : s.mem.silence.first_answers) {
     const auto& peer = s.f.peers.at(name);
     if (!peer.named || !s.f.known_members.contains(name)) continue;  // it no longer answers
     if (peer.promised || peer.ballot.silent_in != s.cluster->term.number) return {};
@@ -84,7 +69,7 @@ void ask_about_silence(Inquiry& s, const Silence& silence) {
 // The store may have lost a member with the same machine. A write that reaches the store during its
 // own election can hang for seconds, but a read is repeated. So the revocation follows a read.
 bool has_read_store(const Situation& s) {
-  return s.cluster->read_started >= (*s.mem.silence).suspected_at;
+  return s.cluster->read_started >= s.mem.silence.suspected_at;
 }
 
 }  // namespace
@@ -103,17 +88,17 @@ const Member* leader_to_probe(const Identity& id, const Facts& f) noexcept {
 }
 
 LeaderProbe probe_result(const Facts& facts, const Memory& memory) noexcept {
-  const auto& silence = *memory.silence;
+  const auto& silence = memory.silence;
   const bool applies = facts.cluster && silence.grant == facts.cluster->term.number;
   return applies ? silence.result : LeaderProbe::off;
 }
 
 std::uint64_t silent_grant(const Facts& facts, const Memory& memory) noexcept {
-  return probe_result(facts, memory) == LeaderProbe::silent ? (*memory.silence).grant : 0;
+  return probe_result(facts, memory) == LeaderProbe::silent ? memory.silence.grant : 0;
 }
 
 void note_probes(Update& u, const LeaderProbed& event) {
-  auto silence = *u.mem.silence;
+  auto silence = u.mem.silence;
   if (!misses_answers(silence.result) || silence.grant != event.grant) {
     silence.suspected_at = u.now;
     silence.first_answers.clear();
@@ -121,16 +106,16 @@ void note_probes(Update& u, const LeaderProbed& event) {
   silence.grant = event.grant;
   silence.result = event.result;
   silence.since = u.now;
-  u.memory.silence.set(std::move(silence));
+  u.memory.silence = std::move(silence);
 }
 
 void note_first_answer(Update& u, const PeerStatus& peer) {
-  const auto& known = *u.mem.silence;
+  const auto& known = u.mem.silence;
   if (!misses_answers(known.result) || !peer.named || peer.asked_at < known.suspected_at) return;
   if (known.first_answers.contains(peer.node)) return;
   auto silence = known;
   silence.first_answers[peer.node] = u.now;
-  u.memory.silence.set(std::move(silence));
+  u.memory.silence = std::move(silence);
 }
 
 void check_silence(Inquiry& s, Memory& memory) {
@@ -140,7 +125,7 @@ void check_silence(Inquiry& s, Memory& memory) {
   if (!s.unlocked) {
     // gather() repeats a failed read.
     if (!has_read_store(s) && s.f.read_failed_at == TimePoint{}) s.read_store();
-    if (s.is_voter()) ask_about_silence(s, *s.mem.silence);
+    if (s.is_voter()) ask_about_silence(s, s.mem.silence);
     return;
   }
 
@@ -148,10 +133,10 @@ void check_silence(Inquiry& s, Memory& memory) {
   // nothing. A leader that reaches the store ends this finding with a new grant.
   const auto* key = key_of_last_leader(s);
   if (result != LeaderProbe::silent || is_silenced(s.f, s.mem) || key == nullptr) return;
-  auto silence = *s.mem.silence;
+  auto silence = s.mem.silence;
   silence.silenced_in = silence.grant;
   silence.silenced_key = *key;
-  memory.silence.set(std::move(silence));
+  memory.silence = std::move(silence);
 }
 
 bool is_found_silent(const Situation& s) {
@@ -173,8 +158,7 @@ NodeName silenced_leader(const Situation& s) {
 }
 
 const Member& key_of_silenced_leader(const Memory& memory) noexcept {
-  return (*memory.silence).silenced_key;
+  return memory.silence.silenced_key;
 }
 
-}  // namespace writers
-}  // namespace spilo::ha
+}  // namespace spilo::ha::writers

@@ -1,7 +1,7 @@
 // What runtime/ needs to probe the leader's machine for silence_timeout: see silence.cpp.
 #pragma once
 
-#include "spilo/ha/facts.hpp"
+#include "ha/facts.hpp"
 
 namespace spilo::ha::writers {
 

@@ -6,8 +6,8 @@
 #include "machine_facts.hpp"
 #include "model/doctor.hpp"
 #include "pg/survey/server_facts.hpp"
-#include "spilo/rest/access.hpp"
-#include "spilo/runtime/status_board.hpp"
+#include "rest/access.hpp"
+#include "runtime/status_board.hpp"
 #include "store_facts.hpp"
 
 namespace spilo::doctor {

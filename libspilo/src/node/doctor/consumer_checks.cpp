@@ -5,8 +5,8 @@
 #include <algorithm>
 
 #include "doctor/checks.hpp"
+#include "model/codec.hpp"
 #include "model/logical_consumers.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::doctor {
 namespace {

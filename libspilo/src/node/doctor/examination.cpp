@@ -4,14 +4,15 @@
 
 #include <atomic>
 
+#include "config/node_options.hpp"
 #include "doctor/checks.hpp"
 #include "model/fitness.hpp"
 #include "pg/base/disk_work.hpp"
 #include "pg/routers/session_survey.hpp"
 #include "rest/body.hpp"
+#include "rest/target.hpp"
 #include "runtime/election_facts.hpp"
-#include "spilo/rest/target.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::doctor {
 
@@ -38,7 +39,7 @@ Async<std::shared_ptr<Examination::FromDisks>> Examination::read_disks() {
   const auto executor = co_await boost::asio::this_coro::executor;
   auto out = std::make_shared<FromDisks>();
   const int guard = guard_ ? guard_->pid() : 0;
-  const auto read = [out, guard, options = file_.postgresql, counted = threads_] {
+  const auto read = [out, guard, options = file_.node->postgresql, counted = threads_] {
     out->machine = survey_machine(options.data_dir, guard);
     out->login = pg::survey_login(options);
     out->complete = true;
@@ -56,7 +57,7 @@ Async<std::shared_ptr<Examination::FromDisks>> Examination::read_disks() {
 
 awaitable<net::HttpResponse> Examination::answer() {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
-  Findings out{file_.identity.node.str()};
+  Findings out{file_.node->identity.node.str()};
   check_file(out, file_);
 
   const auto store = file_.store;  // a reload may come in the meantime
@@ -83,7 +84,7 @@ awaitable<net::HttpResponse> Examination::answer() {
   }
 
   if (server.has_value())
-    check_server(out, file_.postgresql, *board_.get(), *server);
+    check_server(out, file_.node->postgresql, *board_.get(), *server);
   else
     out.skip(check::server, server.error().text(), "Run `spiloctl why`.");
   if (server.has_value()) co_await check_fitness(&out);

@@ -4,12 +4,12 @@
 #include <memory>
 #include <optional>
 
+#include "guard/process_guard.hpp"
 #include "model/doctor.hpp"
+#include "pg/controller.hpp"
+#include "rest/http_server.hpp"
+#include "runtime/status_board.hpp"
 #include "spilo/config/config.hpp"
-#include "spilo/guard/process_guard.hpp"
-#include "spilo/pg/controller.hpp"
-#include "spilo/rest/http_server.hpp"
-#include "spilo/runtime/status_board.hpp"
 
 namespace spilo::doctor {
 

@@ -11,10 +11,10 @@
 #include <set>
 #include <sstream>
 
+#include "model/spelling.hpp"
 #include "os/host_programs.hpp"
 #include "pg/base/files.hpp"
 #include "pg/datadir/mounts.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::doctor {
 namespace {

@@ -6,9 +6,10 @@
 #include <set>
 
 #include "config/example_passwords.hpp"
+#include "config/node_options.hpp"
 #include "doctor/checks.hpp"
+#include "model/codec.hpp"
 #include "model/etcd_version.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::doctor {
 namespace {
@@ -77,7 +78,8 @@ void check_file(Findings& out, const config::Config& file) {
             path + " is the publicly known password of an example.",
             "Replace it in each node's file. Change a role's password in PostgreSQL first.");
 
-  if (const auto own = codec::parse_conn_url(file.identity.conn_url); own && needs_dns(own->host))
+  if (const auto own = codec::parse_conn_url(file.node->identity.conn_url);
+      own && needs_dns(own->host))
     out.add(check::host_name,
             "A failure of DNS would hide this server from the other members.",
             "Write an IP address into postgresql.connect_address.");

@@ -6,9 +6,9 @@
 
 #include "core/comma_list.hpp"
 #include "doctor/checks.hpp"
+#include "model/codec.hpp"
+#include "model/spelling.hpp"
 #include "model/verification.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::doctor {
 namespace {

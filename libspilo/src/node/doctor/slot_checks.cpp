@@ -5,7 +5,7 @@
 #include <set>
 
 #include "doctor/checks.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::doctor {
 namespace {

@@ -4,11 +4,11 @@
 #include <boost/asio/this_coro.hpp>
 #include <charconv>
 
+#include "core/base64.hpp"
+#include "net/http.hpp"
 #include "net/server_certificate.hpp"
-#include "spilo/core/base64.hpp"
-#include "spilo/net/http.hpp"
-#include "spilo/net/server_choice.hpp"
-#include "spilo/rest/access.hpp"
+#include "net/server_choice.hpp"
+#include "rest/access.hpp"
 
 namespace spilo::doctor {
 namespace {

@@ -7,10 +7,10 @@
 #include <optional>
 #include <utility>
 
+#include "model/codec.hpp"
 #include "model/eligibility.hpp"
 #include "model/upgrade.hpp"
 #include "model/wal_padding.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::failback {
 namespace {

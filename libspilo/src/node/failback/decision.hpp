@@ -7,7 +7,7 @@
 #include <map>
 #include <string>
 
-#include "spilo/runtime/status_board.hpp"
+#include "runtime/status_board.hpp"
 
 namespace spilo::failback {
 

@@ -7,10 +7,10 @@
 #include <utility>
 
 #include "decision.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
 #include "runtime/is_cancelled.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/signal.hpp"
+#include "runtime/signal.hpp"
 
 namespace spilo::failback {
 namespace {

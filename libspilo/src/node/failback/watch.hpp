@@ -3,9 +3,9 @@
 
 #include <boost/asio/awaitable.hpp>
 
+#include "runtime/cluster_store.hpp"
+#include "runtime/status_board.hpp"
 #include "spilo/core/log.hpp"
-#include "spilo/runtime/cluster_store.hpp"
-#include "spilo/runtime/status_board.hpp"
 
 namespace spilo::failback {
 

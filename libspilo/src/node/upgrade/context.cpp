@@ -5,7 +5,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <memory>
 
-#include "spilo/runtime/signal.hpp"
+#include "runtime/signal.hpp"
 
 namespace spilo::node {
 

@@ -5,13 +5,14 @@
 #include <functional>
 #include <string>
 
+#include "config/node_options.hpp"
 #include "host.hpp"
+#include "ports/postgres.hpp"
 #include "runtime/is_cancelled.hpp"
+#include "runtime/status_board.hpp"
 #include "runtime/upgrade_keys.hpp"
+#include "runtime/with_deadline.hpp"
 #include "spilo/config/config.hpp"
-#include "spilo/ports/postgres.hpp"
-#include "spilo/runtime/status_board.hpp"
-#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::node {
 
@@ -33,7 +34,7 @@ class UpgradeContext {
         host(std::move(node)),
         logger(std::move(log)) {}
 
-  const NodeName& me() const noexcept { return config.identity.node; }
+  const NodeName& me() const noexcept { return config.node->identity.node; }
   // These refer to the present status of the board, so do not keep them across a co_await.
   const ClusterView& view() const;
   const upgrade::Record& record();

@@ -7,10 +7,10 @@
 #include <string>
 #include <vector>
 
+#include "pg/datadir/control_file.hpp"
 #include "pg/upgrade/work.hpp"
+#include "ports/postgres.hpp"
 #include "spilo/config/config.hpp"
-#include "spilo/pg/control_file.hpp"
-#include "spilo/ports/postgres.hpp"
 
 namespace spilo::node {
 

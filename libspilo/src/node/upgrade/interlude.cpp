@@ -2,7 +2,8 @@
 
 #include <boost/asio/this_coro.hpp>
 
-#include "spilo/model/codec.hpp"
+#include "config/node_options.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::node {
 
@@ -27,7 +28,7 @@ Interlude::Interlude(UpgradeContext& context, ClusterView view)
 }
 
 const Timing& Interlude::timing() const {
-  return view_.config ? view_.config->timing : context_.config.identity.timing;
+  return view_.config ? view_.config->timing : context_.config.node->identity.timing;
 }
 
 awaitable<void> Interlude::keep_view() {
@@ -61,7 +62,7 @@ awaitable<void> Interlude::keep_member_key() {
   const UpgradeContext::Condition lacks = [this] { return lacks_member_key(); };
   const UpgradeContext::Condition has = [this] { return !lacks_member_key(); };
   while (co_await context_.until(lacks)) {
-    const auto& identity = context_.config.identity;
+    const auto& identity = context_.config.node->identity;
     Member me;
     me.conn_url = identity.conn_url;
     me.api_url = identity.api_url;
@@ -86,7 +87,7 @@ void Interlude::show() {
   const auto record = upgrade::parse_record(view_.upgrade);
   const auto now = context_.clock.now();
   auto status = std::make_shared<PublicStatus>();
-  status->identity = context_.config.identity;
+  status->identity = context_.config.node->identity;
   status->cluster = view_;
   status->store_answers = store_problem_.empty();
   status->store_problem = store_problem_;

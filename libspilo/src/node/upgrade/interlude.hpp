@@ -6,7 +6,7 @@
 #include <string>
 
 #include "context.hpp"
-#include "spilo/runtime/lease_keeper.hpp"
+#include "runtime/lease_keeper.hpp"
 
 namespace spilo::node {
 

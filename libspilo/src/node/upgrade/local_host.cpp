@@ -2,16 +2,17 @@
 #include <fmt/format.h>
 #include <malloc.h>
 
+#include "config/node_options.hpp"
+#include "guard/end_server.hpp"
 #include "host.hpp"
+#include "net/http.hpp"
 #include "node/parts.hpp"
 #include "pg/base/files.hpp"
 #include "pg/base/long_disk_work.hpp"
 #include "pg/settings/settings.hpp"
 #include "pg/upgrade/offer.hpp"
 #include "pg/upgrade/sessions.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/net/http.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::node {
 namespace {
@@ -104,7 +105,7 @@ class LocalUpgradeHost final : public UpgradeHost {
   }
 
   Async<void> take_part(upgrade::Record record, std::uint64_t number, std::string sealed) override {
-    const auto secret = pg::offer_secret(record.secret, node_.config.postgresql);
+    const auto secret = pg::offer_secret(record.secret, node_.config.node->postgresql);
     return on_disk([secret, number, part = std::move(sealed)](const pg::Workspace& files) {
       return pg::take_part(files, secret, number, part);
     });
@@ -125,7 +126,7 @@ class LocalUpgradeHost final : public UpgradeHost {
   using Step = std::function<Result<void>(const pg::Workspace&)>;
 
   pg::Workspace space() const {
-    return {node_.config.postgresql, node_.clock.wall_now()};
+    return {node_.config.node->postgresql, node_.clock.wall_now()};
   }
 
   Async<void> on_disk(Step step) const {

@@ -10,7 +10,7 @@
 
 #include "pg/base/files.hpp"
 #include "pg/upgrade/workspace.hpp"
-#include "spilo/rest/http_server.hpp"
+#include "rest/http_server.hpp"
 
 namespace spilo::node {
 

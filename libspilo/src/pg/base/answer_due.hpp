@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "spilo/pg/options.hpp"
+#include "pg/base/options.hpp"
 #include "spilo/ports/clock.hpp"
 
 namespace spilo::pg {

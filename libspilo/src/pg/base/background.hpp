@@ -8,11 +8,11 @@
 #include <memory>
 #include <string>
 
+#include "runtime/cancellation.hpp"
 #include "runtime/is_cancelled.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/ports/async.hpp"
-#include "spilo/runtime/cancellation.hpp"
 
 namespace spilo::pg {
 

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "base/script_hint.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 

@@ -1,4 +1,4 @@
-#include "spilo/pg/connection.hpp"
+#include "pg/base/connection.hpp"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -22,7 +22,7 @@
 
 #include "base/probe.hpp"
 #include "os/forks.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 namespace asio = boost::asio;

@@ -4,7 +4,7 @@
 #include <memory>
 #include <utility>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 

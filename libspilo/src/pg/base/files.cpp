@@ -11,8 +11,8 @@
 #include <filesystem>
 #include <set>
 
+#include "guard/end_server.hpp"
 #include "os/replace_file.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace spilo::pg {
 

@@ -6,7 +6,7 @@
 #include <memory>
 
 #include "base/disk_work.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 

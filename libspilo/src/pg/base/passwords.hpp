@@ -1,7 +1,7 @@
 // Keeps the passwords of roles out of the server's log.
 #pragma once
 
-#include "spilo/pg/connection.hpp"
+#include "pg/base/connection.hpp"
 
 namespace spilo::pg {
 

@@ -19,7 +19,7 @@
 #include <memory>
 
 #include "os/forks.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 namespace asio = boost::asio;

@@ -3,7 +3,7 @@
 #include <boost/asio/post.hpp>
 #include <cerrno>
 
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 namespace asio = boost::asio;

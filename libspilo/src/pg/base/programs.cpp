@@ -13,7 +13,7 @@
 #include "base/files.hpp"
 #include "model/supported_versions.hpp"
 #include "os/host_programs.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

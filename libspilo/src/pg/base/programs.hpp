@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "spilo/pg/options.hpp"
+#include "pg/base/options.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/ports/clock.hpp"
 

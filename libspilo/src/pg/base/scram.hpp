@@ -11,7 +11,7 @@
 #include <string>
 #include <string_view>
 
-#include "spilo/core/base64.hpp"
+#include "core/base64.hpp"
 
 namespace spilo::pg {
 

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 

@@ -6,7 +6,7 @@
 
 #include "base/files.hpp"
 #include "copy/copier.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

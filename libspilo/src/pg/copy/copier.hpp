@@ -9,9 +9,9 @@
 #include "copy/new_copy.hpp"
 #include "copy/old_data.hpp"
 #include "copy/shelter.hpp"
+#include "ha/task.hpp"
 #include "server/postmaster.hpp"
 #include "settings/configuration.hpp"
-#include "spilo/ha/task.hpp"
 #include "upstream/other_servers.hpp"
 
 namespace spilo::pg {

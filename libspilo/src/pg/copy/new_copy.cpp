@@ -18,8 +18,8 @@
 #include "base/warn_of.hpp"
 #include "datadir/linked_places.hpp"
 #include "datadir/writers.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "guard/end_server.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "wal/log_end.hpp"
 
 namespace spilo::pg {

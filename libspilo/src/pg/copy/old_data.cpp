@@ -11,8 +11,8 @@
 #include "base/files.hpp"
 #include "datadir/linked_places.hpp"
 #include "datadir/writers.hpp"
-#include "spilo/pg/control_file.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "pg/datadir/control_file.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 

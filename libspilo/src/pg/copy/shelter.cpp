@@ -13,7 +13,7 @@
 
 #include "copy/method_files.hpp"
 #include "datadir/writers.hpp"
-#include "spilo/guard/end_server.hpp"
+#include "guard/end_server.hpp"
 
 namespace spilo::pg {
 

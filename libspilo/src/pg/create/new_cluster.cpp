@@ -12,8 +12,8 @@
 #include "base/passwords.hpp"
 #include "datadir/writers.hpp"
 #include "model/session_timeouts.hpp"
+#include "pg/base/command.hpp"
 #include "settings/settings.hpp"
-#include "spilo/pg/command.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

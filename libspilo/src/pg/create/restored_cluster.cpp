@@ -15,10 +15,10 @@
 #include "datadir/creation_tag.hpp"
 #include "datadir/reset_wal.hpp"
 #include "impl.hpp"
+#include "model/recovery_parameters.hpp"
+#include "model/shared_parameters.hpp"
+#include "model/spelling.hpp"
 #include "settings/conf_lines.hpp"
-#include "spilo/model/recovery_parameters.hpp"
-#include "spilo/model/shared_parameters.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

@@ -4,8 +4,8 @@
 
 #include <cstdlib>
 
+#include "model/codec.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::pg {
 namespace {
@@ -73,7 +73,6 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
     out.servers_of_pause =
         codec::parse_failsafe(json::dump(*servers)).value_or(out.servers_of_pause);
   out.promoted_in_pause = NodeName(document->get_string("promoted_in_pause"));
-  out.refused_after_pause = read_node_names(document->find("refused_after_pause"));
   return out;
 }
 
@@ -135,7 +134,6 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
   if (const auto servers = json::parse(codec::dump_failsafe(memory.servers_of_pause)))
     document.set("servers_of_pause", *servers);
   document.set("promoted_in_pause", memory.promoted_in_pause.str());
-  document.set("refused_after_pause", list_node_names(memory.refused_after_pause));
   return {file_in(options.data_dir), json::dump(document), 0600};
 }
 

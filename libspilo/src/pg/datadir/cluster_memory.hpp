@@ -2,8 +2,8 @@
 #pragma once
 
 #include "base/files.hpp"
-#include "spilo/model/cluster_view.hpp"
-#include "spilo/pg/options.hpp"
+#include "model/cluster_view.hpp"
+#include "pg/base/options.hpp"
 
 namespace spilo::pg {
 

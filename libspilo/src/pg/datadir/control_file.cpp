@@ -1,4 +1,4 @@
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 
 #include <fcntl.h>
 #include <fmt/format.h>

@@ -14,7 +14,7 @@
 #include "base/files.hpp"
 #include "datadir/linked_places.hpp"
 #include "datadir/writers.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 

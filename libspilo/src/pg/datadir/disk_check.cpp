@@ -9,7 +9,7 @@
 #include <utility>
 #include <vector>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 namespace asio = boost::asio;

@@ -16,7 +16,7 @@
 #include "base/files.hpp"
 #include "datadir/data_directory.hpp"
 #include "datadir/mounts.hpp"
-#include "spilo/guard/end_server.hpp"
+#include "guard/end_server.hpp"
 
 namespace spilo::pg {
 

@@ -10,7 +10,7 @@
 #include <filesystem>
 
 #include "base/files.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 
 namespace spilo::pg {
 

@@ -6,8 +6,8 @@
 #include <string>
 #include <string_view>
 
+#include "pg/base/options.hpp"
 #include "spilo/core/error.hpp"
-#include "spilo/pg/options.hpp"
 
 namespace spilo::pg {
 

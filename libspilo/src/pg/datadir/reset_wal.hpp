@@ -2,7 +2,7 @@
 // is ahead of all other members. So the agent does not start them as a primary, and does not repair them.
 #pragma once
 
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 
 namespace spilo::pg {
 

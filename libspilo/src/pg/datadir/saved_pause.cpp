@@ -5,8 +5,8 @@
 
 #include <utility>
 
+#include "model/dynamic_config.hpp"
 #include "os/file_descriptor.hpp"
-#include "spilo/model/dynamic_config.hpp"
 
 namespace spilo::pg {
 namespace {

@@ -15,10 +15,10 @@
 #include <filesystem>
 
 #include "base/files.hpp"
+#include "guard/end_server.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
 #include "server/postmaster.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace spilo::pg {
 namespace {

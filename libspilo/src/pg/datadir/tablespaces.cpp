@@ -7,7 +7,7 @@
 
 #include "base/files.hpp"
 #include "datadir/linked_places.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 namespace {

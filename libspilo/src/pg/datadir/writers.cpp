@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "base/files.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/pg/command.hpp"
+#include "guard/end_server.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 

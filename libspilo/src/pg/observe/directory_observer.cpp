@@ -14,8 +14,8 @@
 #include "base/files.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "datadir/reset_wal.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "settings/settings.hpp"
-#include "spilo/pg/control_file.hpp"
 
 namespace spilo::pg {
 

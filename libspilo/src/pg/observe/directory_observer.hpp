@@ -8,9 +8,9 @@
 #include "copy/new_copy.hpp"
 #include "datadir/data_directory.hpp"
 #include "datadir/places.hpp"
+#include "model/node_view.hpp"
 #include "server/postmaster.hpp"
 #include "settings/configuration.hpp"
-#include "spilo/model/node_view.hpp"
 #include "wal/timelines.hpp"
 
 namespace spilo::pg {

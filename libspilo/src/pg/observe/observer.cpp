@@ -8,10 +8,10 @@
 #include <cerrno>
 
 #include "base/files.hpp"
+#include "guard/end_server.hpp"
+#include "model/codec.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "settings/listen_address.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/pg/control_file.hpp"
 #include "wal/log_end.hpp"
 #include "wal/restore_calls.hpp"
 

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/background.hpp"
+#include "model/node_view.hpp"
 #include "observe/directory_observer.hpp"
 #include "observe/replay_watch.hpp"
 #include "routers/router_access.hpp"
@@ -18,7 +19,6 @@
 #include "settings/pending_restart.hpp"
 #include "slots/lost_slots.hpp"
 #include "slots/subscriptions.hpp"
-#include "spilo/model/node_view.hpp"
 #include "wal/archive_health.hpp"
 #include "wal/own_log.hpp"
 #include "wal/restore_calls.hpp"

@@ -3,9 +3,9 @@
 
 #include <utility>
 
+#include "model/node_view.hpp"
 #include "observe/standstill.hpp"
-#include "spilo/model/node_view.hpp"
-#include "spilo/pg/rejoin.hpp"
+#include "pg/rejoin/rejoin.hpp"
 
 namespace spilo::pg {
 

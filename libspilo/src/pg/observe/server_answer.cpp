@@ -10,10 +10,10 @@
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "core/comma_list.hpp"
+#include "model/codec.hpp"
+#include "model/spelling.hpp"
 #include "observe/observer.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/spelling.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "wal/log_end.hpp"
 
 namespace spilo::pg {

@@ -13,7 +13,7 @@
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "observe/observer.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "wal/log_end.hpp"
 #include "wal/wal_files.hpp"
 

@@ -1,4 +1,4 @@
-#include "spilo/pg/rejoin.hpp"
+#include "pg/rejoin/rejoin.hpp"
 
 #include <fmt/format.h>
 

@@ -5,9 +5,9 @@
 #include <string>
 #include <string_view>
 
+#include "ha/task.hpp"
 #include "rejoin/kept_files.hpp"
 #include "settings/configuration.hpp"
-#include "spilo/ha/task.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/own_log.hpp"
 

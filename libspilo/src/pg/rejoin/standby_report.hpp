@@ -3,7 +3,7 @@
 
 #include <optional>
 
-#include "spilo/model/node_view.hpp"
+#include "model/node_view.hpp"
 
 namespace spilo::pg {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "copy/copier.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {

@@ -3,10 +3,10 @@
 
 #include <string>
 
+#include "ha/task.hpp"
+#include "pg/base/options.hpp"
 #include "rejoin/standby_report.hpp"
 #include "spilo/core/error.hpp"
-#include "spilo/ha/task.hpp"
-#include "spilo/pg/options.hpp"
 
 namespace spilo::pg {
 

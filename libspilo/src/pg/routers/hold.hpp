@@ -8,10 +8,10 @@
 #include <string>
 #include <utility>
 
+#include "ha/task.hpp"
+#include "model/dynamic_config.hpp"
 #include "model/hold_times.hpp"
 #include "server/local_session.hpp"
-#include "spilo/ha/task.hpp"
-#include "spilo/model/dynamic_config.hpp"
 
 namespace spilo::pg {
 

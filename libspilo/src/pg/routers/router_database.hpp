@@ -1,7 +1,7 @@
 // The database through which the agent and the routers communicate: see README.md in this folder.
 #pragma once
 
-#include "spilo/pg/options.hpp"
+#include "pg/base/options.hpp"
 
 namespace spilo::pg {
 

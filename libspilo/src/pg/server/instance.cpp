@@ -13,9 +13,9 @@
 #include "base/warn_of.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "datadir/reset_wal.hpp"
+#include "guard/end_server.hpp"
 #include "impl.hpp"
 #include "server/replay_backlog.hpp"
-#include "spilo/guard/end_server.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

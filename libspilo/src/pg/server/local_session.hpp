@@ -5,11 +5,11 @@
 #include <string>
 
 #include "base/background.hpp"
+#include "pg/base/connection.hpp"
+#include "pg/base/options.hpp"
+#include "runtime/pause.hpp"
 #include "server/postmaster.hpp"
-#include "spilo/pg/connection.hpp"
-#include "spilo/pg/options.hpp"
 #include "spilo/ports/clock.hpp"
-#include "spilo/runtime/pause.hpp"
 
 namespace spilo::pg {
 

@@ -5,9 +5,9 @@
 #include <optional>
 #include <string>
 
+#include "model/node_view.hpp"
 #include "server/local_session.hpp"
 #include "server/server_log.hpp"
-#include "spilo/model/node_view.hpp"
 
 namespace spilo::pg {
 

@@ -23,8 +23,8 @@
 #include "base/start_program.hpp"
 #include "core/comma_list.hpp"
 #include "datadir/server_lock.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "guard/end_server.hpp"
+#include "pg/datadir/control_file.hpp"
 
 namespace spilo::pg {
 

@@ -14,9 +14,9 @@
 #include "base/file_watch.hpp"
 #include "base/process_watch.hpp"
 #include "datadir/places.hpp"
+#include "guard/end_server.hpp"
 #include "os/file_descriptor.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 

@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "base/files.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

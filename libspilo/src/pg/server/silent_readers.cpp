@@ -14,9 +14,9 @@
 
 #include "base/background.hpp"
 #include "base/files.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/pg/command.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "guard/end_server.hpp"
+#include "pg/base/command.hpp"
+#include "pg/datadir/control_file.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

@@ -29,8 +29,8 @@
 #include <vector>
 
 #include "datadir/places.hpp"
+#include "model/sync_names.hpp"
 #include "server/local_session.hpp"
-#include "spilo/model/sync_names.hpp"
 
 namespace spilo::pg {
 

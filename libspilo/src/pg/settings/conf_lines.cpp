@@ -8,7 +8,7 @@
 #include <sstream>
 
 #include "base/files.hpp"
-#include "spilo/model/spelling.hpp"
+#include "model/spelling.hpp"
 
 namespace spilo::pg {
 namespace {

@@ -18,10 +18,10 @@
 #include "copy/method_files.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "model/logical_consumers.hpp"
+#include "model/spelling.hpp"
+#include "pg/base/command.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "settings/conf_lines.hpp"
-#include "spilo/model/spelling.hpp"
-#include "spilo/pg/command.hpp"
-#include "spilo/pg/control_file.hpp"
 #include "wal/restore_calls.hpp"
 
 namespace spilo::pg {

@@ -11,12 +11,12 @@
 #include "base/disk_writer.hpp"
 #include "base/programs.hpp"
 #include "datadir/data_directory.hpp"
+#include "model/sync_names.hpp"
 #include "server/local_session.hpp"
 #include "settings/accepted_files.hpp"
 #include "settings/consumer_settings.hpp"
 #include "settings/recovery_target.hpp"
 #include "settings/settings.hpp"
-#include "spilo/model/sync_names.hpp"
 
 namespace spilo::pg {
 

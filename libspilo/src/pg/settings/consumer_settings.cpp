@@ -8,10 +8,10 @@
 #include <set>
 
 #include "core/comma_list.hpp"
+#include "model/codec.hpp"
 #include "model/logical_consumers.hpp"
+#include "model/spelling.hpp"
 #include "settings/conf_lines.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/model/spelling.hpp"
 
 namespace spilo::pg {
 namespace {

@@ -5,8 +5,8 @@
 #include <map>
 #include <string>
 
+#include "model/sync_names.hpp"
 #include "pg/settings/settings.hpp"
-#include "spilo/model/sync_names.hpp"
 
 namespace spilo::pg {
 

@@ -17,9 +17,9 @@
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
 #include "core/comma_list.hpp"
+#include "model/postgresql_keys.hpp"
+#include "model/recovery_parameters.hpp"
 #include "settings/configuration.hpp"
-#include "spilo/model/postgresql_keys.hpp"
-#include "spilo/model/recovery_parameters.hpp"
 #include "survey/library_search.hpp"
 
 namespace spilo::pg {

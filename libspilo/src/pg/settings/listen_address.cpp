@@ -7,7 +7,7 @@
 #include <optional>
 
 #include "core/comma_list.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::pg {
 namespace {

@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "spilo/pg/options.hpp"
+#include "pg/base/options.hpp"
 
 namespace spilo::pg {
 

@@ -11,9 +11,9 @@
 #include <vector>
 
 #include "datadir/places.hpp"
+#include "model/node_view.hpp"
 #include "server/postmaster.hpp"
 #include "settings/settings.hpp"
-#include "spilo/model/node_view.hpp"
 
 namespace spilo::pg {
 

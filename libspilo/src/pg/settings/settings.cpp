@@ -10,12 +10,12 @@
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "core/comma_list.hpp"
+#include "model/postgresql_keys.hpp"
+#include "model/recovery_parameters.hpp"
+#include "model/shared_parameters.hpp"
+#include "model/spelling.hpp"
+#include "model/written_values.hpp"
 #include "settings/consumer_settings.hpp"
-#include "spilo/model/postgresql_keys.hpp"
-#include "spilo/model/recovery_parameters.hpp"
-#include "spilo/model/shared_parameters.hpp"
-#include "spilo/model/spelling.hpp"
-#include "spilo/model/written_values.hpp"
 
 namespace spilo::pg {
 namespace {

@@ -9,11 +9,11 @@
 #include <utility>
 #include <vector>
 
+#include "model/dynamic_config.hpp"
+#include "pg/base/connection.hpp"
 #include "pg/base/conninfo.hpp"
+#include "pg/base/options.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/pg/connection.hpp"
-#include "spilo/pg/options.hpp"
 
 namespace spilo::pg {
 

@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "base/answer_due.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

@@ -3,7 +3,7 @@
 
 #include <optional>
 
-#include "spilo/ha/task.hpp"
+#include "ha/task.hpp"
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/own_log.hpp"

@@ -5,8 +5,8 @@
 #include <set>
 #include <string>
 
+#include "model/slot_plan.hpp"
 #include "spilo/core/log.hpp"
-#include "spilo/model/slot_plan.hpp"
 
 namespace spilo::pg {
 

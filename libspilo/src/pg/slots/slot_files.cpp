@@ -18,7 +18,7 @@
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
 #include "os/file_descriptor.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "upgrade/versions.hpp"
 #include "wal/wal_files.hpp"
 

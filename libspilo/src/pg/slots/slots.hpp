@@ -8,9 +8,9 @@
 
 #include "base/programs.hpp"
 #include "datadir/places.hpp"
+#include "model/dynamic_config.hpp"
+#include "model/slot_plan.hpp"
 #include "server/local_session.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/slot_plan.hpp"
 
 namespace spilo::pg {
 

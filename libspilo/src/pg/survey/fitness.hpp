@@ -10,9 +10,9 @@
 #include <string>
 #include <vector>
 
+#include "model/dynamic_config.hpp"
+#include "model/node_view.hpp"
 #include "server/local_session.hpp"
-#include "spilo/model/dynamic_config.hpp"
-#include "spilo/model/node_view.hpp"
 #include "survey/requirements.hpp"
 
 namespace spilo::pg {

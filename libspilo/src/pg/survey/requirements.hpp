@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/pg/connection.hpp"
+#include "pg/base/connection.hpp"
 #include "survey/library_search.hpp"
 
 namespace spilo::pg {

@@ -5,9 +5,9 @@
 #include <string>
 #include <vector>
 
-#include "spilo/model/slot_plan.hpp"
-#include "spilo/pg/connection.hpp"
-#include "spilo/pg/options.hpp"
+#include "model/slot_plan.hpp"
+#include "pg/base/connection.hpp"
+#include "pg/base/options.hpp"
 
 namespace spilo::pg {
 

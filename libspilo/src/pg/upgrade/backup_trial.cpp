@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 

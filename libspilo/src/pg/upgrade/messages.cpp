@@ -6,7 +6,7 @@
 #include <sstream>
 
 #include "base/files.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 
 namespace spilo::pg {
 namespace {

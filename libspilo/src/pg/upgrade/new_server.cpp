@@ -17,10 +17,10 @@
 #include "datadir/places.hpp"
 #include "datadir/writers.hpp"
 #include "os/file_descriptor.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "server/postmaster.hpp"
 #include "settings/consumer_settings.hpp"
 #include "settings/settings.hpp"
-#include "spilo/pg/control_file.hpp"
 #include "upgrade/messages.hpp"
 #include "upgrade/versions.hpp"
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 #include "upgrade/sessions.hpp"
 #include "upgrade/work.hpp"
 

@@ -5,8 +5,8 @@
 #include <utility>
 #include <vector>
 
-#include "spilo/pg/connection.hpp"
-#include "spilo/pg/options.hpp"
+#include "pg/base/connection.hpp"
+#include "pg/base/options.hpp"
 
 namespace spilo::pg {
 

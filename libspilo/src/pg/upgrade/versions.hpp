@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "spilo/pg/options.hpp"
+#include "pg/base/options.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/ports/clock.hpp"
 

@@ -4,9 +4,9 @@
 #include <string>
 #include <vector>
 
+#include "model/dynamic_config.hpp"
 #include "model/upgrade.hpp"
 #include "spilo/core/log.hpp"
-#include "spilo/model/dynamic_config.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/ports/clock.hpp"
 #include "workspace.hpp"

@@ -18,9 +18,9 @@
 #include "datadir/linked_places.hpp"
 #include "datadir/places.hpp"
 #include "datadir/writers.hpp"
+#include "guard/end_server.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
-#include "spilo/guard/end_server.hpp"
 #include "wal/unarchived_wal.hpp"
 
 namespace spilo::pg {

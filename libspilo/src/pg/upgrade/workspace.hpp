@@ -27,9 +27,9 @@
 #include <string>
 #include <string_view>
 
+#include "pg/base/options.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/time.hpp"
-#include "spilo/pg/options.hpp"
 
 namespace spilo::pg {
 

@@ -17,10 +17,10 @@
 #include "base/background.hpp"
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "model/codec.hpp"
 #include "model/session_timeouts.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "settings/settings.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/pg/control_file.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

@@ -6,11 +6,11 @@
 
 #include "base/programs.hpp"
 #include "datadir/places.hpp"
+#include "ha/task.hpp"
+#include "pg/base/command.hpp"
+#include "pg/base/connection.hpp"
+#include "pg/rejoin/rejoin.hpp"
 #include "spilo/core/log.hpp"
-#include "spilo/ha/task.hpp"
-#include "spilo/pg/command.hpp"
-#include "spilo/pg/connection.hpp"
-#include "spilo/pg/rejoin.hpp"
 
 namespace spilo::pg {
 

@@ -1,7 +1,7 @@
 #include <fmt/format.h>
 
 #include "impl.hpp"
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 #include "wal/log_end.hpp"
 #include "wal/restore_calls.hpp"
 

@@ -4,7 +4,7 @@
 #include <istream>
 #include <string>
 
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "upstream/other_servers.hpp"
 
 namespace spilo::pg {

@@ -10,8 +10,8 @@
 #include "base/answer_due.hpp"
 #include "base/background.hpp"
 #include "base/warn_of.hpp"
-#include "spilo/pg/command.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/base/command.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "wal/restore_calls.hpp"
 #include "wal/wal_files.hpp"
 

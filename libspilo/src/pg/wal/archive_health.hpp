@@ -6,8 +6,8 @@
 #include <string>
 
 #include "base/background.hpp"
+#include "model/node_view.hpp"
 #include "server/local_session.hpp"
-#include "spilo/model/node_view.hpp"
 
 namespace spilo::pg {
 

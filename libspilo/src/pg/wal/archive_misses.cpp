@@ -10,7 +10,7 @@
 
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 namespace {

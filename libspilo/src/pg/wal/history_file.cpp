@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <charconv>
 
-#include "spilo/pg/rejoin.hpp"
+#include "pg/rejoin/rejoin.hpp"
 
 namespace spilo::pg {
 

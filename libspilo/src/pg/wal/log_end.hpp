@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
+#include "model/cluster_view.hpp"
+#include "pg/datadir/control_file.hpp"
+#include "pg/rejoin/rejoin.hpp"
 #include "spilo/core/ids.hpp"
-#include "spilo/model/cluster_view.hpp"
-#include "spilo/pg/control_file.hpp"
-#include "spilo/pg/rejoin.hpp"
 
 namespace spilo::pg {
 

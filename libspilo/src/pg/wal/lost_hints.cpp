@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 #include "wal/own_log.hpp"
 #include "wal/wal_dump.hpp"
 #include "wal/wal_files.hpp"

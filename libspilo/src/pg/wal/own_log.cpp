@@ -10,7 +10,7 @@
 
 #include "base/background.hpp"
 #include "base/files.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 #include "wal/log_end.hpp"
 #include "wal/wal_dump.hpp"
 #include "wal/wal_files.hpp"

@@ -7,10 +7,10 @@
 
 #include "base/programs.hpp"
 #include "datadir/places.hpp"
+#include "pg/base/command.hpp"
+#include "pg/datadir/control_file.hpp"
+#include "pg/site/give_way.hpp"
 #include "server/local_session.hpp"
-#include "spilo/pg/command.hpp"
-#include "spilo/pg/control_file.hpp"
-#include "spilo/pg/give_way.hpp"
 
 namespace spilo::pg {
 

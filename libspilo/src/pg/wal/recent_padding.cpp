@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 #include "wal/log_end.hpp"
 
 namespace spilo::pg {

@@ -9,7 +9,7 @@
 #include "base/background.hpp"
 #include "base/disk_work.hpp"
 #include "datadir/places.hpp"
-#include "spilo/model/node_view.hpp"
+#include "model/node_view.hpp"
 #include "spilo/ports/clock.hpp"
 
 namespace spilo::pg {

@@ -7,9 +7,9 @@
 #include <charconv>
 
 #include "base/files.hpp"
+#include "model/shell_word.hpp"
+#include "pg/base/command.hpp"
 #include "server/postmaster.hpp"
-#include "spilo/model/shell_word.hpp"
-#include "spilo/pg/command.hpp"
 #include "wal/archive_misses.hpp"
 
 namespace spilo::pg {

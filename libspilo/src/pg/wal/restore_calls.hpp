@@ -7,8 +7,8 @@
 #include <set>
 #include <string>
 
+#include "model/node_view.hpp"
 #include "spilo/core/time.hpp"
-#include "spilo/model/node_view.hpp"
 
 namespace spilo::pg {
 

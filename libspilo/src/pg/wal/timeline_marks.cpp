@@ -11,7 +11,7 @@
 
 #include "base/files.hpp"
 #include "datadir/data_directory.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "pg/datadir/control_file.hpp"
 #include "wal/log_end.hpp"
 
 namespace spilo::pg {

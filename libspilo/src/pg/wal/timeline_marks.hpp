@@ -21,7 +21,7 @@
 #include <functional>
 
 #include "base/disk_writer.hpp"
-#include "spilo/pg/rejoin.hpp"
+#include "pg/rejoin/rejoin.hpp"
 #include "wal/timelines.hpp"
 
 namespace spilo::pg {

@@ -8,8 +8,8 @@
 #include <chrono>
 
 #include "base/files.hpp"
-#include "spilo/model/codec.hpp"
-#include "spilo/pg/rejoin.hpp"
+#include "model/codec.hpp"
+#include "pg/rejoin/rejoin.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {

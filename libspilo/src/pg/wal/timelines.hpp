@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "datadir/places.hpp"
+#include "model/node_view.hpp"
 #include "server/local_session.hpp"
-#include "spilo/model/node_view.hpp"
 
 namespace spilo::pg {
 

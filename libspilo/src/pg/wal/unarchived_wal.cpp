@@ -11,7 +11,7 @@
 #include <string_view>
 
 #include "base/files.hpp"
-#include "spilo/pg/command.hpp"
+#include "pg/base/command.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {

@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
+#include "model/node_view.hpp"
 #include "settings/configuration.hpp"
-#include "spilo/model/node_view.hpp"
 
 namespace spilo::pg {
 

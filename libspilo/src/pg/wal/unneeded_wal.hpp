@@ -10,8 +10,8 @@
 
 #include "base/background.hpp"
 #include "datadir/places.hpp"
+#include "model/node_view.hpp"
 #include "server/local_session.hpp"
-#include "spilo/model/node_view.hpp"
 
 namespace spilo::pg {
 

@@ -6,9 +6,9 @@
 #include <string_view>
 #include <vector>
 
-#include "spilo/pg/control_file.hpp"
-#include "spilo/pg/give_way.hpp"
-#include "spilo/pg/rejoin.hpp"
+#include "pg/datadir/control_file.hpp"
+#include "pg/rejoin/rejoin.hpp"
+#include "pg/site/give_way.hpp"
 
 namespace spilo::pg {
 

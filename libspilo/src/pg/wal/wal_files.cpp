@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/files.hpp"
-#include "spilo/pg/rejoin.hpp"
+#include "pg/rejoin/rejoin.hpp"
 
 namespace spilo::pg {
 

@@ -7,9 +7,9 @@
 #include <string_view>
 #include <vector>
 
+#include "pg/datadir/control_file.hpp"
+#include "pg/rejoin/rejoin.hpp"
 #include "spilo/core/ids.hpp"
-#include "spilo/pg/control_file.hpp"
-#include "spilo/pg/rejoin.hpp"
 
 namespace spilo::pg {
 

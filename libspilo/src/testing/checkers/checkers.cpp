@@ -1,13 +1,13 @@
-#include "spilo/testing/checkers.hpp"
+#include "testing/checkers/checkers.hpp"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/cluster_store.hpp"
-#include "spilo/testing/sim_peers.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
+#include "runtime/cluster_store.hpp"
+#include "testing/world/sim_peers.hpp"
 
 namespace spilo::testing {
 

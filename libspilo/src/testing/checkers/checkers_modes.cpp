@@ -1,9 +1,9 @@
 // The checkers for the modes that an operator switches on: the pause, and the standby cluster.
 #include <fmt/format.h>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/testing/checkers.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
+#include "testing/checkers/checkers.hpp"
 
 namespace spilo::testing {
 
@@ -12,12 +12,7 @@ namespace spilo::testing {
 void PauseChecker::after_step(NodeId node,
                               const ha::Machine& machine,
                               const ha::Decision& decision) {
-  check_step(truth_.world.name(node), machine, decision);
-}
-
-void PauseChecker::check_step(const std::string& name,
-                              const ha::Machine& machine,
-                              const ha::Decision& decision) {
+  const auto& name = truth_.world.name(node);
   const auto& facts = machine.facts();
   // The agent saves the configuration with a reload, and reloads only a server that answers. Until then
   // its next run learns of the pause only from the store.

@@ -5,9 +5,9 @@
 #include <boost/asio/use_awaitable.hpp>
 #include <exception>
 
+#include "core/assert.hpp"
 #include "dcs_conformance_bench.hpp"
-#include "spilo/core/assert.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::testing::dcs_conformance {
 namespace asio = boost::asio;

@@ -10,7 +10,7 @@
 #include <random>
 
 #include "dcs_conformance_bench.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "runtime/with_deadline.hpp"
 
 namespace spilo::testing::dcs_conformance {
 

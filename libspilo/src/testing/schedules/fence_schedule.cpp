@@ -5,8 +5,8 @@
 #include <algorithm>
 
 #include "kept_commits.hpp"
+#include "model/keys.hpp"
 #include "nemesis.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::testing {
 namespace {
@@ -19,7 +19,7 @@ constexpr const char* false_alarms[] = {"onelink", "netstall", "lossy", "flicker
 
 class FenceSchedule {
  public:
-  FenceSchedule(const FencePlan& plan, SimCluster& cluster, FenceCounts& counts)
+  FenceSchedule(const FencePlan& plan, Simulation& cluster, FenceCounts& counts)
       : plan_(plan),
         cluster_(cluster),
         world_(cluster.world()),
@@ -336,7 +336,7 @@ class FenceSchedule {
   }
 
   const FencePlan& plan_;
-  SimCluster& cluster_;
+  Simulation& cluster_;
   SimWorld& world_;
   FenceCounts& counts_;
   KeptCommitChecker commits_;
@@ -355,7 +355,7 @@ SwarmReport run_fence_schedule(const FencePlan& plan,
                                std::function<void(std::string_view)> trace) {
   auto options = plan.cluster;
   options.records_decisions = trace != nullptr;
-  SimCluster cluster(std::move(options));
+  Simulation cluster(std::move(options));
   if (trace) cluster.world().trace_to(std::move(trace));
   FenceSchedule schedule(plan, cluster, counts);
   auto report = report_of(cluster, [&](SwarmReport& so_far) { schedule.run(so_far); });

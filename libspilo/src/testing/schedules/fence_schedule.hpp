@@ -6,12 +6,12 @@
 #include <map>
 #include <set>
 
-#include "spilo/testing/sim_swarm.hpp"
+#include "testing/schedules/sim_swarm.hpp"
 
 namespace spilo::testing {
 
 struct FencePlan {
-  SimCluster::Options cluster;        // with `no_guard`, the clocks also run at any rate
+  Simulation::Options cluster;        // with `no_guard`, the clocks also run at any rate
   std::set<std::string_view> faults;  // by their names in fence_plan.cpp
   std::string text() const;           // one line for display
 };

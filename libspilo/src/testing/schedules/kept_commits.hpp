@@ -11,7 +11,7 @@ namespace spilo::testing {
 // began. Timelines are ordered like the grants of the lock, even if a promotion comes late.
 class KeptCommitChecker final : public ServerWatcher {
  public:
-  KeptCommitChecker(SimCluster& cluster, FenceCounts& counts)
+  KeptCommitChecker(Simulation& cluster, FenceCounts& counts)
       : cluster_(cluster), counts_(counts) {}
 
   void became_writable(SimServer& server) override {
@@ -50,7 +50,7 @@ class KeptCommitChecker final : public ServerWatcher {
         "fence: timeline {} lacks the acknowledged row {}", to_int(data.timeline()), row));
   }
 
-  SimCluster& cluster_;
+  Simulation& cluster_;
   FenceCounts& counts_;
   std::map<TimelineId, SimDataDir> began_;
   std::vector<std::pair<std::uint64_t, TimelineId>> rows_;

@@ -2,15 +2,15 @@
 
 #include <fmt/format.h>
 
+#include "model/keys.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::testing {
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-Nemesis::Nemesis(SimCluster& cluster, const SwarmPlan& plan)
+Nemesis::Nemesis(Simulation& cluster, const SwarmPlan& plan)
     : cluster_(cluster), plan_(plan), world_(cluster.world()), rng_(world_.rng().fork("nemesis")) {
   cluster.truth().disorder = ttl() * 2 + plan.linger_max + seconds(5);
   const auto& w = plan.weights;

@@ -9,13 +9,13 @@
 #include <vector>
 
 #include "spilo/core/json.hpp"
-#include "spilo/testing/sim_swarm.hpp"
+#include "testing/schedules/sim_swarm.hpp"
 
 namespace spilo::testing {
 
 class Nemesis {
  public:
-  Nemesis(SimCluster& cluster, const SwarmPlan& plan);
+  Nemesis(Simulation& cluster, const SwarmPlan& plan);
   std::uint64_t strike_until(TimePoint end);
   // In half of the runs that change the ttl, sets it back to its original value. The other runs
   // keep the ttl of the latest change.
@@ -133,7 +133,7 @@ class Nemesis {
   // The host has no working guard. If its agent failed now, its server would not be ended in time.
   bool unguarded(std::size_t host) const;
 
-  SimCluster& cluster_;
+  Simulation& cluster_;
   const SwarmPlan& plan_;
   SimWorld& world_;
   Rng rng_;
@@ -149,6 +149,6 @@ class Nemesis {
 };
 
 // Runs `schedule` on the cluster, and adds the violations and the figures to its report.
-SwarmReport report_of(SimCluster& cluster, const std::function<void(SwarmReport&)>& schedule);
+SwarmReport report_of(Simulation& cluster, const std::function<void(SwarmReport&)>& schedule);
 
 }  // namespace spilo::testing

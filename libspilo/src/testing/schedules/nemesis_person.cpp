@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "nemesis.hpp"
-#include "spilo/runtime/cluster_store.hpp"
+#include "runtime/cluster_store.hpp"
 
 namespace spilo::testing {
 

@@ -1,9 +1,9 @@
 // Random faults of the store.
 #include <fmt/format.h>
 
+#include "model/keys.hpp"
 #include "nemesis.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/cluster_store.hpp"
+#include "runtime/cluster_store.hpp"
 
 namespace spilo::testing {
 

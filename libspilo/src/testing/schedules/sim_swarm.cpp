@@ -1,4 +1,4 @@
-#include "spilo/testing/sim_swarm.hpp"
+#include "testing/schedules/sim_swarm.hpp"
 
 #include <fmt/format.h>
 
@@ -6,9 +6,9 @@
 #include <exception>
 #include <tuple>
 
+#include "model/keys.hpp"
 #include "nemesis.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/cluster_store.hpp"
+#include "runtime/cluster_store.hpp"
 
 namespace spilo::testing {
 namespace {
@@ -18,7 +18,7 @@ using std::chrono::seconds;
 
 // Gives the first node a database that has run without agents, and lets this node lead. The database
 // may have been restored from a backup before. Some of the other nodes have copies of it.
-void adopt_database(SimCluster& cluster) {
+void adopt_database(Simulation& cluster) {
   auto& world = cluster.world();
   auto& first = cluster.server(0);
   first.install(SystemId("7000000000000000001"));
@@ -31,7 +31,7 @@ void adopt_database(SimCluster& cluster) {
 }
 
 // All faults are over. So a node may wait for a member only because that member lacks usable data.
-void check_reasons(SimCluster& cluster) {
+void check_reasons(Simulation& cluster) {
   for (std::size_t host = 0; host < cluster.size(); ++host)
     if (!cluster.agent_runs(host) || cluster.server(host).data().torn) return;
   for (std::size_t host = 0; host < cluster.size(); ++host) {
@@ -45,7 +45,7 @@ void check_reasons(SimCluster& cluster) {
 
 // Does what the documentation advises if the store was emptied and no node becomes the primary:
 // requests a failover to the node with the most data.
-void name_a_leader(SimCluster& cluster) {
+void name_a_leader(Simulation& cluster) {
   std::size_t best = 0;
   const auto rank = [&](std::size_t host) {
     const auto& data = cluster.server(host).data();
@@ -61,7 +61,7 @@ void name_a_leader(SimCluster& cluster) {
 
 // After the store was emptied, a node might have created a new cluster. Agents with data of the old
 // cluster then report this and end, and an operator has to empty their data directories.
-void cure_foreign_data(SimCluster& cluster) {
+void cure_foreign_data(Simulation& cluster) {
   const auto key = cluster.dcs().peek(cluster.scope(), keys::initialize);
   if (!key || !is_valid(SystemId(key->value))) return;
   for (std::size_t host = 0; host < cluster.size(); ++host) {
@@ -76,7 +76,7 @@ void cure_foreign_data(SimCluster& cluster) {
 // until an operator decides. This operator discards them and lets the member copy the leader's
 // data. A member that wrongly reports such commits is not helped, so that the run fails and shows
 // the mistake.
-void give_up_own_histories(SimCluster& cluster) {
+void give_up_own_histories(Simulation& cluster) {
   const auto leader = cluster.leader();
   if (!leader) return;
   const auto view = parse_cluster(cluster.dcs().snapshot(cluster.scope()), TimePoint{});
@@ -92,7 +92,7 @@ void give_up_own_histories(SimCluster& cluster) {
   }
 }
 
-void resume(SimCluster& cluster) {
+void resume(Simulation& cluster) {
   if (cluster.configure("pause", json::Value())) cluster.world().trace("OPERATOR", "resumes");
   // If no member has complete data, for example after an interrupted rewind, the members can only
   // copy them from the external server. So the cluster has to remain a standby cluster for now.
@@ -107,7 +107,7 @@ void resume(SimCluster& cluster) {
 
 // Gives the command that a member names if it refuses the configuration of a restored store. Returns
 // true if a member has named it.
-bool write_config_back(SimCluster& cluster) {
+bool write_config_back(Simulation& cluster) {
   for (std::size_t host = 0; host < cluster.size(); ++host) {
     const auto view = parse_cluster(cluster.dcs().snapshot(cluster.scope()), TimePoint{});
     const auto* member = view.member(NodeName(cluster.name(host)));
@@ -125,7 +125,7 @@ bool write_config_back(SimCluster& cluster) {
   return false;
 }
 
-bool recover(SimCluster& cluster, Duration limit) {
+bool recover(Simulation& cluster, Duration limit) {
   const auto end = cluster.world().now() + limit;
   while (cluster.world().now() < end && cluster.world().violations().empty()) {
     resume(cluster);
@@ -141,7 +141,7 @@ bool recover(SimCluster& cluster, Duration limit) {
 
 // After all faults have ended, the cluster must get one leader, with all other members as its
 // streaming replicas. This state must last.
-void expect_recovery(SimCluster& cluster, const SwarmPlan& plan, SwarmReport& report) {
+void expect_recovery(Simulation& cluster, const SwarmPlan& plan, SwarmReport& report) {
   auto& world = cluster.world();
   const auto healed = world.now();
   const auto ttl = plan.cluster.timing.ttl * plan.cluster.ttl_factor_max;
@@ -203,7 +203,7 @@ void expect_recovery(SimCluster& cluster, const SwarmPlan& plan, SwarmReport& re
     world.violation("liveness: the primary changes although nothing is wrong");
 }
 
-void expect_switchover(SimCluster& cluster, const SwarmPlan& plan) {
+void expect_switchover(Simulation& cluster, const SwarmPlan& plan) {
   auto& world = cluster.world();
   const auto leader = cluster.leader();
   if (!leader || cluster.size() < 2 || !world.violations().empty()) return;
@@ -233,7 +233,7 @@ void expect_switchover(SimCluster& cluster, const SwarmPlan& plan) {
 
 }  // namespace
 
-SwarmReport report_of(SimCluster& cluster, const std::function<void(SwarmReport&)>& schedule) {
+SwarmReport report_of(Simulation& cluster, const std::function<void(SwarmReport&)>& schedule) {
   SwarmReport report;
   auto& world = cluster.world();
   try {
@@ -258,7 +258,7 @@ SwarmReport report_of(SimCluster& cluster, const std::function<void(SwarmReport&
 }
 
 SwarmReport run_swarm(const SwarmPlan& plan, std::function<void(std::string_view)> trace) {
-  SimCluster cluster(plan.cluster);
+  Simulation cluster(plan.cluster);
   auto& world = cluster.world();
   if (trace) world.trace_to(std::move(trace));
   return report_of(cluster, [&](SwarmReport& report) {

@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "spilo/testing/sim_swarm.hpp"
+#include "testing/schedules/sim_swarm.hpp"
 
 namespace spilo::testing {
 namespace {
@@ -181,7 +181,7 @@ constexpr LaterKind later_kinds[] = {
     {"subtransactions", 100, 3},
 };
 
-bool may_have(const SimCluster::Options& cluster, std::string_view fault) {
+bool may_have(const Simulation::Options& cluster, std::string_view fault) {
   if (fault == "stranger" || fault == "sync") return !cluster.synchronous_mode.empty();
   if (fault == "site") return cluster.standby;
   // A standby that follows another one confirms no commits.

@@ -15,7 +15,7 @@ using namespace std::chrono_literals;
 
 class ZoneSchedule final : public ServerWatcher {
  public:
-  ZoneSchedule(const ZonePlan& plan, SimCluster& cluster, FenceCounts& counts)
+  ZoneSchedule(const ZonePlan& plan, Simulation& cluster, FenceCounts& counts)
       : plan_(plan),
         zones_(plan.cluster.zones),
         cluster_(cluster),
@@ -201,7 +201,7 @@ class ZoneSchedule final : public ServerWatcher {
 
   const ZonePlan& plan_;
   const std::vector<std::string>& zones_;  // by host
-  SimCluster& cluster_;
+  Simulation& cluster_;
   SimWorld& world_;
   FenceCounts& counts_;
   KeptCommitChecker kept_;
@@ -268,7 +268,7 @@ SwarmReport run_zone_schedule(const ZonePlan& plan,
                               std::function<void(std::string_view)> trace) {
   auto options = plan.cluster;
   options.records_decisions = trace != nullptr;
-  SimCluster cluster(std::move(options));
+  Simulation cluster(std::move(options));
   if (trace) cluster.world().trace_to(std::move(trace));
   ZoneSchedule schedule(plan, cluster, counts);
   return report_of(cluster, [&](SwarmReport& so_far) { schedule.run(so_far); });

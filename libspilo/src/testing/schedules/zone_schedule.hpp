@@ -10,7 +10,7 @@ namespace spilo::testing {
 inline constexpr std::string_view zone_plant = "keeps-local-voters";
 
 struct ZonePlan {
-  SimCluster::Options cluster;
+  Simulation::Options cluster;
   bool silence_timeout = false;
   bool lag = false;
 

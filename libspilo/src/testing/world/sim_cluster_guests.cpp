@@ -4,14 +4,14 @@
 #include <span>
 #include <utility>
 
-#include "spilo/model/keys.hpp"
-#include "spilo/testing/sim_cluster.hpp"
+#include "model/keys.hpp"
+#include "testing/world/simulation.hpp"
 
 namespace spilo::testing {
 
 using std::chrono::seconds;
 
-void SimCluster::start_namesake(std::size_t host, SimDataDir data) {
+void Simulation::start_namesake(std::size_t host, SimDataDir data) {
   if (hosts_.size() == size()) {
     add_host("clone");
     watchers_.watch(*hosts_.back()->server);
@@ -23,7 +23,7 @@ void SimCluster::start_namesake(std::size_t host, SimDataDir data) {
   start_agent(size());
 }
 
-void SimCluster::end_namesake() {
+void Simulation::end_namesake() {
   if (!has_namesake()) return;
   const auto before = std::exchange(restart_after, Duration(0));
   kill_host(size());
@@ -49,11 +49,11 @@ void SimCluster::end_namesake() {
   clone.server->lose_data();
 }
 
-bool SimCluster::has_namesake() const {
+bool Simulation::has_namesake() const {
   return hosts_.size() > size() && !hosts_.back()->member.empty();
 }
 
-void SimCluster::start_outside() {
+void Simulation::start_outside() {
   const std::string name = "outside";
   outside_made_ = std::make_shared<SimAnswer<Result<void>>>(world_, world_.add_node(name));
   outside_ = &servers_.add(name);
@@ -64,7 +64,7 @@ void SimCluster::start_outside() {
   });
 }
 
-SimServer& SimCluster::stranger() {
+SimServer& Simulation::stranger() {
   if (stranger_ == nullptr) truth_.stranger = stranger_ = &servers_.add("stranger");
   return *stranger_;
 }

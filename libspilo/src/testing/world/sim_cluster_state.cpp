@@ -1,20 +1,20 @@
 // Whether a simulated cluster is healthy, and which of its nodes lead.
 #include <fmt/format.h>
 
-#include "spilo/model/codec.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/testing/sim_cluster.hpp"
+#include "model/codec.hpp"
+#include "model/keys.hpp"
+#include "testing/world/simulation.hpp"
 
 namespace spilo::testing {
 
-std::optional<std::size_t> SimCluster::leader() const {
+std::optional<std::size_t> Simulation::leader() const {
   const auto holder = truth_.holder();
   for (std::size_t i = 0; i < size(); ++i)
     if (name(i) == holder && hosts_[i]->server->writable()) return i;
   return {};
 }
 
-std::optional<std::size_t> SimCluster::standby_leader() const {
+std::optional<std::size_t> Simulation::standby_leader() const {
   const auto holder = truth_.holder();
   std::optional<std::size_t> found;
   for (std::size_t i = 0; i < size(); ++i)
@@ -30,7 +30,7 @@ std::optional<std::size_t> SimCluster::standby_leader() const {
   return found;
 }
 
-std::string SimCluster::unhealthy() const {
+std::string Simulation::unhealthy() const {
   const auto first = leader();
   if (!first) return fmt::format("no primary with the lock; it is held by '{}'", truth_.holder());
   for (std::size_t i = 0; i < size(); ++i) {
@@ -52,12 +52,12 @@ std::string SimCluster::unhealthy() const {
   return {};
 }
 
-std::vector<NodeName> SimCluster::sync_standbys() const {
+std::vector<NodeName> Simulation::sync_standbys() const {
   const auto entry = dcs_.peek(truth_.scope, keys::sync);
   return entry ? codec::parse_sync(entry->value).voters : std::vector<NodeName>{};
 }
 
-bool SimCluster::run_until_healthy(Duration at_most) {
+bool Simulation::run_until_healthy(Duration at_most) {
   const auto end = world_.now() + at_most;
   while (world_.now() < end && world_.violations().empty()) {
     if (unhealthy().empty()) return true;

@@ -3,9 +3,9 @@
 
 #include <algorithm>
 
+#include "core/assert.hpp"
 #include "sim_logs.hpp"
-#include "spilo/core/assert.hpp"
-#include "spilo/testing/sim_server.hpp"
+#include "testing/world/sim_server.hpp"
 
 namespace spilo::testing {
 namespace {

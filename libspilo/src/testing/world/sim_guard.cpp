@@ -1,4 +1,4 @@
-#include "spilo/testing/sim_guard.hpp"
+#include "testing/world/sim_guard.hpp"
 
 #include <fmt/format.h>
 

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <string_view>
 
-#include "spilo/testing/sim_server.hpp"
+#include "testing/world/sim_server.hpp"
 
 namespace spilo::testing {
 

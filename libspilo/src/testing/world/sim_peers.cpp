@@ -1,4 +1,4 @@
-#include "spilo/testing/sim_peers.hpp"
+#include "testing/world/sim_peers.hpp"
 
 #include <algorithm>
 #include <boost/asio/co_spawn.hpp>

@@ -1,4 +1,4 @@
-#include "spilo/testing/sim_postgres.hpp"
+#include "testing/world/sim_postgres.hpp"
 
 #include <fmt/format.h>
 
@@ -6,7 +6,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <utility>
 
-#include "spilo/model/codec.hpp"
+#include "model/codec.hpp"
 
 namespace spilo::testing {
 namespace {

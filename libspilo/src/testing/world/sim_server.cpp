@@ -1,5 +1,5 @@
 // The processes of a simulated server: they start, stop, are promoted, hang and end.
-#include "spilo/testing/sim_server.hpp"
+#include "testing/world/sim_server.hpp"
 
 #include <fmt/format.h>
 

@@ -2,10 +2,10 @@
 // answers until the first read succeeds, and the supervisor then takes its promises over.
 #pragma once
 
+#include "runtime/call_set.hpp"
+#include "runtime/cluster_store.hpp"
 #include "runtime/stand_in.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/cluster_store.hpp"
-#include "spilo/runtime/supervisor.hpp"
+#include "runtime/supervisor.hpp"
 
 namespace spilo::testing {
 

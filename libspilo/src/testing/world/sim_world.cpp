@@ -1,4 +1,4 @@
-#include "spilo/testing/sim_world.hpp"
+#include "testing/world/sim_world.hpp"
 
 #include <fmt/format.h>
 
@@ -12,7 +12,7 @@
 #include <stdexcept>
 #include <type_traits>
 
-#include "spilo/core/assert.hpp"
+#include "core/assert.hpp"
 
 namespace spilo::testing {
 namespace {
