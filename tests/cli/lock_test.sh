@@ -18,9 +18,9 @@ ends_with() { # ends_with STATUS COMMAND…: sets SAID to the output
 refused() { ends_with "$1" "${@:3}" && [[ $SAID == *"$2"* ]]; } # refused STATUS TEXT COMMAND…
 
 # The job has the file lock `busy` until its last process has ended, which shows two jobs at once.
-# Its child ignores SIGTERM and SIGUSR1.
+# Its child ignores SIGTERM and SIGUSR1, and leaves the process group, as under `timeout`.
 job='cd "$1"; exec 9>>busy; flock -n 9 || echo "$2" >>overlaps
-  (trap "" TERM USR1; : >"$2.child"; exec sleep 900) &
+  (trap "" TERM USR1; exec perl -e "setpgrp; open F, q(>), shift; exec qw(sleep 900)" "$2.child") &
   trap "echo TERM >>$2.signals; exit 7" TERM; trap "echo USR1 >>$2.signals" USR1
   until [ -e "$2.child" ]; do sleep 0.05; done
   echo "$SPILO_LOCK_TOKEN $PPID $!" >"$2.runs"; while :; do wait; done'
@@ -70,6 +70,9 @@ part_commands() {
   check "standard input arrives" refused 0 hello lock demo -- cat <<<hello
   check "an outer token is replaced" ends_with 0 lock outer -- "$BIN/spiloctl" -c "$WORK/n1.yml" \
     lock inner -- sh -c '[ "$(grep -zc ^SPILO_LOCK_TOKEN= /proc/$$/environ)" = 1 ]'
+  check "a command starts a daemon" ends_with 0 lock demo -- sh -c \
+    'setsid sleep 900 >/dev/null 2>&1 & echo $!'
+  check "the daemon has ended before the lock is free" gone "$SAID"
   check "no command" refused 2 "lock NAME -- COMMAND" lock demo true
   check "a path as the name" refused 2 "not the name of a lock" lock ../demo -- true
   check "a ttl that is too short" refused 2 "must be" lock --ttl 0.01 demo -- true

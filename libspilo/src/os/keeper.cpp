@@ -1,5 +1,5 @@
 // The keeper is the parent of the command, and adopts its orphans. So it notices the end of each
-// process of the group, and never signals a new group that has got the same id.
+// descendant, and never signals a new group that has got the same id.
 //
 // The keeper is a fork of a process that can have threads. So it uses only system calls.
 #include "keeper.hpp"
@@ -21,6 +21,7 @@
 #include <system_error>
 #include <utility>
 
+#include "descendants.hpp"
 #include "spawn.hpp"
 
 namespace spilo {
@@ -30,7 +31,7 @@ struct KeeperPage {
   // Set by the owner.
   std::atomic<TimePoint> deadline;
   std::atomic<Duration> notice;
-  std::atomic<std::uint64_t> signals;  // bit N: send the signal N to the group
+  std::atomic<std::uint64_t> signals;  // bit N: send the signal N to the command's processes
   // Set by the keeper.
   std::atomic<pid_t> program;
   std::atomic<int> status;
@@ -132,7 +133,7 @@ class KeeperProcess {
     ::sigprocmask(SIG_SETMASK, &none, nullptr);
   }
 
-  // Collects the children that have ended. False: no process of the group is left.
+  // Collects the children that have ended. False: no descendant is left.
   bool reap() {
     int status = 0;
     for (pid_t child = 0; (child = ::waitpid(-1, &status, WNOHANG)) > 0;) {
@@ -142,8 +143,19 @@ class KeeperProcess {
       kill_at_ = std::min<TimePoint>(kill_at_, now() + 1s);
     }
 
+    return has_child(P_ALL, 0);
+  }
+
+  static bool has_child(idtype_t kind, pid_t id) {
     siginfo_t unused{};
-    return ::waitid(P_PGID, static_cast<id_t>(program_), &unused, WEXITED | WNOHANG | WNOWAIT) == 0;
+    return ::waitid(kind, static_cast<id_t>(id), &unused, WEXITED | WNOHANG | WNOWAIT) == 0;
+  }
+
+  // Programs such as timeout and setsid leave the command's group.
+  void signal_all(int number) const {
+    const bool has_group = has_child(P_PGID, program_);
+    if (has_group) ::kill(-program_, number);
+    signal_descendants(::getpid(), number, has_group ? program_ : 0);
   }
 
   void watch() {
@@ -154,16 +166,17 @@ class KeeperProcess {
       if (!stopping && now() >= notice_at) {
         stopping = true;
         page_.expired = !program_ended_;
-        if (now() < due) ::kill(-program_, SIGTERM);
+        if (now() < due) signal_all(SIGTERM);
       }
       if (stopping) kill_at_ = std::min(kill_at_, due);
-      if (now() >= kill_at_) ::kill(-program_, SIGKILL);
+      const bool kills = now() >= kill_at_;
+      if (kills) signal_all(SIGKILL);
 
       const std::uint64_t signals = page_.signals.exchange(0);
       for (int number = 1; number < 64; ++number)
-        if ((signals >> number & 1) != 0) ::kill(-program_, number);
+        if ((signals >> number & 1) != 0) signal_all(number);
 
-      wait_until(stopping ? kill_at_ : std::min(kill_at_, notice_at));
+      wait_until(kills ? now() + 50ms : stopping ? kill_at_ : std::min(kill_at_, notice_at));
     }
   }
 
@@ -252,6 +265,7 @@ Result<int> Keeper::start(Command command) {
 Keeper::End Keeper::finish() {
   // The kernel kills only the first process of a keeper that has died.
   const bool died = !page_->finished;
+  if (died) signal_descendants(keeper_, SIGKILL, 0);
   if (died && program() != 0) ::kill(-program(), SIGKILL);
   ::waitpid(std::exchange(keeper_, 0), nullptr, 0);
 

@@ -1,9 +1,9 @@
-// Runs a command under a keeper: a separate process that kills the command's process group at a
-// deadline, also if this process is frozen or has been killed.
+// Runs a command under a keeper: a separate process that kills the command and all its descendants
+// at a deadline, also if this process is frozen or has been killed.
 //
 // The command has a session of its own, so it has no controlling terminal. It inherits the
-// descriptors of this process that are not close-on-exec. When its first process has ended, the
-// rest of its group gets a second to end, and is then killed. The keeper ends after all of them.
+// descriptors of this process that are not close-on-exec. When its first process has ended, its
+// descendants get a second to end, and are then killed. The keeper ends after all of them.
 #pragma once
 
 #include <sys/types.h>
@@ -31,7 +31,7 @@ class Keeper {
       own,          // the command has ended by itself, or by a signal of signal()
       deadline,     // the keeper has stopped the command, or has not started it
       not_started,  // `error` has the reason
-      keeper_died,  // the group was killed, but its processes may not have ended yet
+      keeper_died,  // its session was killed, but the processes may not have ended yet
     };
     Cause cause = Cause::own;
     int status = 0;  // as waitpid() gives it
@@ -45,10 +45,10 @@ class Keeper {
   Keeper(const Keeper&) = delete;
   Keeper& operator=(const Keeper&) = delete;
 
-  // The group gets SIGKILL at `deadline`, a time of SystemClock, and SIGTERM `notice` before that.
+  // The processes get SIGKILL at `deadline`, a time of SystemClock, and SIGTERM `notice` before that.
   // After this SIGTERM, the deadline no longer moves to a later time.
   void hold_until(TimePoint deadline, Duration notice = {});
-  // Without a deadline, the group gets SIGKILL when this process has ended.
+  // Without a deadline, the processes get SIGKILL when this process has ended.
   void stand_down();
   TimePoint deadline() const;  // zero: none
 
@@ -59,7 +59,7 @@ class Keeper {
   bool runs() const { return keeper_ != 0; }  // from start() until finish()
 
   pid_t program() const;    // the command's first process; 0: it has not been started
-  void signal(int number);  // sends the signal to the group
+  void signal(int number);  // sends the signal to all processes of the command
 
  private:
   void wake() const;
