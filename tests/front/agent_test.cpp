@@ -421,6 +421,17 @@ TEST_CASE_FIXTURE(Members, "agent: it waits for a store that is away, and can be
   must(n1.stop(generous));
 }
 
+TEST_CASE_FIXTURE(Members, "agent: it leads in a process whose children the kernel reaps") {
+  const auto path = file("n1");
+  const auto before = ::signal(SIGCHLD, SIG_IGN);
+  {
+    auto n1 = must(Agent::open(path));
+    CHECK(n1.start(generous));
+    CHECK(n1.wait_for(Agent::Role::primary, generous));
+  }
+  ::signal(SIGCHLD, before);
+}
+
 TEST_CASE_FIXTURE(Members, "agent: mistakes get an error") {
   CHECK(fails(Agent::open(dir / "none.yml"), Code::not_found, "none.yml"));
   std::ofstream(dir / "empty") << "{}";
@@ -428,9 +439,6 @@ TEST_CASE_FIXTURE(Members, "agent: mistakes get an error") {
       file("n1", 60, "kubernetes: {labels: {a: b}, kubeconfig: " + dir / "empty" + "}");
   CHECK(fails(must(Agent::open(unlinked)).start(generous), Code::unsupported, "spilo::kubernetes"));
 
-  ::signal(SIGCHLD, SIG_IGN);
-  CHECK(fails(must(Agent::open(file("n1"))).start(generous), Code::invalid_argument, "SIGCHLD"));
-  ::signal(SIGCHLD, SIG_DFL);
   ::setenv("PGHOSTADDR", "127.0.0.1", 1);
   CHECK(fails(must(Agent::open(file("n1"))).start(generous), Code::invalid_argument, "PGHOSTADDR"));
   ::unsetenv("PGHOSTADDR");

@@ -4,6 +4,7 @@
 
 #include <set>
 
+#include "os/spawn.hpp"
 #include "pg/node.hpp"
 
 using namespace spilo;
@@ -23,6 +24,24 @@ std::set<int> with_argument(const std::string& word) {
 }
 
 }  // namespace
+
+TEST_CASE("run_program: a process that reaps all children gets no false success") {
+  Bench bench;
+  const auto how = [&](const std::string& script) {
+    pg::Command command("sh");
+    command.arg("-c").arg(script);
+    const auto end = run(bench.io, pg::run_program(bench.clock, command, bench.clock.now() + 1min));
+    return end.has_value() ? end->how() + ": " + end->last_words() : "error";
+  };
+  const auto before = ::signal(SIGCHLD, SIG_IGN);
+  CHECK(how("exit 1") == "error");
+  CHECK(how("echo no; exit 3") == "exit status 3: no");
+  CHECK(how("echo \"$0\"; [ ! -e /proc/$$/fd/3 ]") == "exit status 0: sh");
+  CHECK(how("kill -TERM $$").starts_with("signal 15"));
+  CHECK(how("kill -KILL $PPID").starts_with("signal 9"));
+  ::signal(SIGCHLD, before);
+  host_may_reap() = false;
+}
 
 TEST_CASE("run_program: status, output, limits, deadline") {
   Bench bench;

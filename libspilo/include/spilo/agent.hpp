@@ -21,9 +21,10 @@ namespace spilo {
 /// move, the old object answers with Code::cancelled, Role::none, false and 0.
 ///
 /// **Your process.** The agent sets no signal handler, its threads receive none of your signals,
-/// and it waits only for its own children. Do the same: do not call `wait()` or `waitpid(-1, …)`,
-/// and do not change the environment while an agent runs. start() refuses to run as root, with
-/// SIGCHLD ignored, or with `PGSERVICE`, `PGHOSTADDR`, `PGTARGETSESSIONATTRS` or `PGOPTIONS` set.
+/// and it waits only for its own children. You may reap all children, or ignore SIGCHLD: the agent
+/// runs programs under `/bin/sh`, which reports their status. Do not change the environment while
+/// an agent runs. start() refuses to run as root, or with `PGSERVICE`, `PGHOSTADDR`,
+/// `PGTARGETSESSIONATTRS` or `PGOPTIONS` set.
 ///
 /// Only the callback runs with your signal mask: that of the thread that has called start(). A
 /// process that the callback starts inherits it. If you use `sigwait()`, block the signals first.

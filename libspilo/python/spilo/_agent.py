@@ -18,8 +18,8 @@ class Agent(Service):
     """Does what `spilod` does: it runs one PostgreSQL server, its guard and the REST interface.
 
     Make one with from_file() or from_text(). It runs from start() until stop(), close() or the end
-    of the program. The process must not run as root, ignore SIGCHLD, call os.wait(), or change its
-    environment meanwhile. Callbacks come on threads of the library, and can call any method.
+    of the program. The process must not run as root, or change its environment meanwhile.
+    Callbacks come on threads of the library, and can call any method.
     """
 
     def __init__(self, handle: Handle) -> None:

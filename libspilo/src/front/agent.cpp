@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <csignal>
 #include <cstdlib>
 #include <utility>
 
@@ -13,6 +12,7 @@
 #include "handle.hpp"
 #include "log_relay.hpp"
 #include "os/kernel.hpp"
+#include "os/spawn.hpp"
 #include "runtime/is_cancelled.hpp"
 #include "runtime/pause.hpp"
 #include "runtime/status_board.hpp"
@@ -31,12 +31,6 @@ namespace {
 Expected<void> check_process() {
   if (auto problem = kernel_problem(); !problem.empty())
     return Failure{Code::unsupported, std::move(problem)};
-  struct sigaction children {};
-  ::sigaction(SIGCHLD, nullptr, &children);
-  if (children.sa_handler == SIG_IGN || (children.sa_flags & SA_NOCLDWAIT) != 0)
-    return Failure{Code::invalid_argument,
-                   "this process ignores SIGCHLD, so the agent could not tell whether a program of "
-                   "PostgreSQL has failed; call signal(SIGCHLD, SIG_DFL) first"};
   for (const char* name : {"PGSERVICE", "PGHOSTADDR", "PGTARGETSESSIONATTRS", "PGOPTIONS"})
     if (std::getenv(name) != nullptr)
       return Failure{Code::invalid_argument,
@@ -389,6 +383,7 @@ Expected<void> Agent::start(TimeLimit limit, OnRole on_role) {
   if (!impl) return front::closed();
   if (handle->cancelled) return front::cancelled_early();
 
+  host_may_reap() = true;
   if (auto fit = check_process(); !fit) {
     impl->shown.change([&](Impl::State& state) {
       if (state.phase == Impl::Phase::opened) state = {.phase = Impl::Phase::ended, .end = fit};

@@ -65,14 +65,15 @@ Result<void> run_program(const std::string& program,
   if (failed != 0)
     return Error(errc::command_failed, fmt::format("{}: {}", command, std::strerror(failed)));
   const FileDescriptor process = open_pidfd(pid);
+  if (!process && errno == ESRCH) return {};  // the application has reaped it already
   const auto watched = process ? Result<void>() : system_error(command + ": pidfd_open");
   pollfd ended{process.get(), POLLIN, 0};
   const auto limit_ms = options.ready_limit / std::chrono::milliseconds(1);
   const bool in_time = process && ::poll(&ended, 1, static_cast<int>(limit_ms)) > 0;
   if (!in_time) ::kill(pid, SIGKILL);
   int status = 0;
-  // waitpid() fails if the application lets the kernel reap its children. `status` then stays 0,
-  // which counts as success.
+  // waitpid() fails if the application reaps all children. `status` then stays 0, and the
+  // connection to the guard shows whether it runs.
   while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
   if (!watched) return watched.error();

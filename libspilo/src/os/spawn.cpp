@@ -16,6 +16,11 @@ std::vector<char*> null_terminated(std::vector<std::string>& texts) {
   return out;
 }
 
+std::atomic<bool>& host_may_reap() noexcept {
+  static std::atomic<bool> reaps{false};
+  return reaps;
+}
+
 Spawned spawn(Spawn order) {
   posix_spawnattr_t attributes;
   sigset_t every;

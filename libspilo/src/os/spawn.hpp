@@ -3,6 +3,7 @@
 
 #include <sys/types.h>
 
+#include <atomic>
 #include <string>
 #include <vector>
 
@@ -25,6 +26,10 @@ struct Spawned {
 
 // The program blocks and ignores no signal, although the threads of the front door block all.
 Spawned spawn(Spawn order);
+
+// True if other code of this process may reap any child, as the first process of a container must.
+// waitpid() then does not reliably return the status of a program. It is never set back.
+std::atomic<bool>& host_may_reap() noexcept;
 
 // The form in which exec() takes arguments and variables. It points into `texts`.
 std::vector<char*> null_terminated(std::vector<std::string>& texts);

@@ -168,11 +168,60 @@ std::vector<ProcessLine> tree_of(pid_t leader) {
   return tree;
 }
 
-int reap(pid_t pid) noexcept {
+// A program of run_program().
+struct Child {
+  pid_t pid = 0;
+  FileDescriptor end;     // becomes readable when the program has ended
+  bool reported = false;  // `end` is a pipe, from which the status can be read
+};
+
+// The program is the child of a shell, so that no wait() of this process can take its status.
+Result<Child> start_under_shell(Command command, int output) {
+  std::array<int, 2> ends{};
+  if (::pipe2(ends.data(), O_CLOEXEC) != 0)
+    return Error(errc::command_failed, fmt::format("pipe: {}", std::strerror(errno)));
+  FileDescriptor read_end(ends[0]);
+  const FileDescriptor write_end(ends[1]);
+  command.argv.insert(command.argv.begin(),
+                      {"/bin/sh", "-c", R"((exec "$@" 3>&-); echo $? >&3)", "sh"});
+  const auto started = start_program(command, output, write_end.get());
+  if (started.has_error()) return started.error();
+  return Child{*started, std::move(read_end), true};
+}
+
+Result<Child> start_child(const Command& command, int output) {
+  if (host_may_reap()) return start_under_shell(command, output);
+  const auto started = start_program(command, output);
+  if (started.has_error()) return started.error();
+  FileDescriptor pidfd(open_pidfd(*started));
+  if (pidfd) return Child{*started, std::move(pidfd), false};
+
+  const int problem = errno;
+  if (problem == ESRCH) host_may_reap() = true;
+  kill_session(*started);
+  reap_killed(*started);
+  return Error(errc::command_failed,
+               fmt::format("watch {}: {}", command.argv.at(0), std::strerror(problem)));
+}
+
+// Reaps a child that has ended, and returns the program's status in the form of waitpid(). `report`
+// is the pipe of its shell, or -1.
+Result<int> reap(pid_t pid, int report) {
   int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+  pid_t reaped = 0;
+  do reaped = ::waitpid(pid, &status, 0);
+  while (reaped < 0 && errno == EINTR);
+  if (report < 0 && reaped == pid) return status;
+  if (report < 0) {
+    host_may_reap() = true;
+    return Error(errc::command_failed, "its exit status is lost: this process reaps all children");
   }
-  return status;
+
+  std::array<char, 8> text{};
+  if (::read(report, text.data(), text.size() - 1) <= 0) return SIGKILL;  // the shell was killed
+  const int code = std::atoi(text.data());
+  const int signal = code - 128;
+  return signal > 0 && signal < NSIG ? signal : W_EXITCODE(code, 0);
 }
 
 }  // namespace
@@ -316,19 +365,11 @@ Async<Outcome> run_program(Clock& clock,
   Descriptor pipe(executor, withhold(ends[0]));
   FileDescriptor write_end(ends[1]);
   pipe.non_blocking(true);
-  const auto started = start_program(command, write_end.get());
+  auto child = start_child(command, write_end.get());
   write_end.reset();
-  if (started.has_error()) co_return started.error();
-  const pid_t pid = *started;
-  const int pidfd = open_pidfd(pid);
-  if (pidfd < 0) {
-    const int problem = errno;
-    kill_session(pid);
-    reap_killed(pid);
-    co_return Error(errc::command_failed,
-                    fmt::format("watch {}: {}", command.argv.at(0), std::strerror(problem)));
-  }
-  Descriptor ended(executor, pidfd);
+  if (child.has_error()) co_return child.error();
+  const pid_t pid = child->pid;
+  Descriptor ended(executor, child->end.release());
   KeptOutput kept;
   std::array<char, 16 * 1024> buffer{};
   bool pipe_open = true;
@@ -384,7 +425,9 @@ Async<Outcome> run_program(Clock& clock,
   // another process can get the same id.
   kill_session(pid);
   drain();
-  const int status = reap(pid);
+  const auto reaped = reap(pid, child->reported ? ended.native_handle() : -1);
+  if (reaped.has_error()) co_return reaped.error().in(command.argv.at(0));
+  const int status = *reaped;
   if (WIFEXITED(status) && status != 0)
     if (const auto hint = script_hint(command); !hint.empty()) kept.add(hint + "\n");
   co_return Outcome(status, kept.take());

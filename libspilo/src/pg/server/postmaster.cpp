@@ -308,6 +308,8 @@ void Postmaster::ended(pid_t pid) {
     int status = 0;
     const auto reaped = ::waitpid(pid, &status, WNOHANG);
     if (reaped == pid) child_status_ = status;
+    // The host has taken the status. Assume a refusal, so that the last configuration is tried.
+    if (pid == child_ && reaped < 0) child_status_ = W_EXITCODE(1, 0);
     if (pid == child_ && reaped != 0) child_ = 0;
     // Trust the watch rather than the process id, which might belong to a new process by now.
     const bool ended = reaped == pid || (watch_.pid() == pid && !watch_.alive());
