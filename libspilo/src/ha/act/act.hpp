@@ -11,7 +11,7 @@
 
 namespace spilo::ha {
 
-// This replica has won an election.
+// This replica has won an election, or this primary has while it was down: see data::can_resume().
 struct Elected {
   writers::NoOtherWriter writers;
   data::Complete data;

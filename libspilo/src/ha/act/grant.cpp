@@ -7,7 +7,8 @@ namespace {
 
 // Whether the facts fit what the caller names as its basis.
 bool supports(const Situation& s, const Basis& basis) {
-  if (std::holds_alternative<Elected>(basis)) return s.unlocked && s.is_replica();
+  if (std::holds_alternative<Elected>(basis))
+    return (s.unlocked && s.is_replica()) || data::can_resume(s);
   if (std::holds_alternative<Named>(basis)) return s.unlocked && s.request.candidate == s.id.node;
   if (std::holds_alternative<Adopted>(basis)) return s.unlocked && s.writable && !s.mem.was_primary;
   if (std::holds_alternative<Reclaimed>(basis)) return s.writable && s.mem.was_primary;
@@ -40,7 +41,7 @@ void describe_log(const Situation& s, Term& next) {
   // Members that are still on the timeline before an unfinished promotion may lead, too.
   const bool unfinished = data::promotion_unfinished(s);
   next.timeline = unfinished ? term.timeline : std::max(node.timeline, term.timeline);
-  if (!s.writable && !unfinished) {
+  if (!s.writable && !unfinished && !data::can_resume(s)) {
     next.lsn = node.last_lsn();
     if (node.timeline < next.timeline) next.lsn_timeline = node.timeline;
   } else if (term.holder == s.id.node || term.conn_url == next.conn_url) {

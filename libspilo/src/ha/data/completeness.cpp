@@ -75,9 +75,25 @@ bool log_is_complete(const Situation& s) {
          s.node->timeline >= cluster_timeline(s) && s.cluster->sync.means(s.id.node, s.node->home);
 }
 
+bool can_resume(const Situation& s) {
+  const auto& term = s.cluster->term;
+  const auto& node = *s.node;
+  if (!s.unlocked || s.restored || term.holder != s.id.node) return false;
+  if (s.outside != nullptr || term.follows_outside) return false;
+  if (!node.down() || node.from_backup || !node.problem.empty()) return false;
+  if (!log_is_complete(s) || node.timeline != timeline_of_holder(term)) return false;
+  // Older data must begin a new timeline. Otherwise a member could not tell its WAL from theirs.
+  if (term.released && node.checkpoint_end != term.end) return false;
+  if (!s.mem.older_data.empty() || !older_than_led(s).empty()) return false;
+  return std::ranges::none_of(s.f.peers, [&](const auto& peer) {
+    return peer.second.reachable && has_newer_log(s, peer.second);
+  });
+}
+
 bool has_whole_log(const Situation& s) {
   const auto& term = s.cluster->term;
-  if (!term.released || term.end == Lsn{} || s.restored || !s.is_replica()) return false;
+  if (!term.released || term.end == Lsn{} || s.restored) return false;
+  if (!s.is_replica()) return can_resume(s);
   // If a replica has WAL after `term.end`, the leader's server has run again without its agent.
   // That server may have acknowledged more commits than the replica has.
   const bool ends_there =

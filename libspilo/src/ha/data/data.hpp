@@ -75,8 +75,11 @@ bool has_all_commits(const Situation& s, const NodeName& node);
 // Whether this server is a primary that has shut down, and whose log has every commit that it
 // acknowledged.
 bool log_is_complete(const Situation& s);
-// Whether the last leader released the lock after an orderly stop, and this replica has the
-// leader's whole log. The replica then has every commit, whatever `sync` says.
+// Whether this server is the last leader's primary, and has not run since its clean shutdown. It can
+// then win the election while it is down, and continue its timeline.
+bool can_resume(const Situation& s);
+// Whether the last leader released the lock after an orderly stop, and this server has the
+// leader's whole log. The server then has every commit, whatever `sync` says.
 bool has_whole_log(const Situation& s);
 // Whether every acknowledged commit waited for this server, according to `sync`. If so, timelines
 // that this server lacks have no acknowledged commits.

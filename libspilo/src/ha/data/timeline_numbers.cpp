@@ -39,7 +39,7 @@ TimelineId timeline_to_reserve(const Situation& s) {
   // longer show that this node has written its present timeline: see has_our_log().
   const bool own_primary = s.outside == nullptr && !s.cluster->term.follows_outside;
   const bool restarts = s.lock_mine && s.node->down() && s.is_primary() && own_primary;
-  if (s.writable || restarts) return highest;
+  if (s.writable || restarts || can_resume(s)) return highest;
   auto seen = highest;
   for (const auto& [name, member] : s.f.known_members) seen = std::max(seen, member.timeline);
   for (const auto& [name, peer] : s.f.peers) seen = std::max(seen, peer.timeline);

@@ -225,8 +225,20 @@ bool start_without_upstream(Plan& plan) {
                       : "starting as a secondary, no node leads yet");
 }
 
+// A start as a standby empties the unlogged tables. So the last leader's primary stays down during
+// the election, and restart_in_place() starts it if it wins. The wait is limited, because the other
+// members may need this server's WAL.
+bool races_while_down(Plan& plan) {
+  if (!data::can_resume(plan) || plan.paused || plan.request.requested()) return false;
+  if (!is_eligible(plan.id.tags) || lease::guard_missing(plan)) return false;
+  // This run of the agent has released the lock, so that another member leads.
+  if (plan.cluster->term.released && plan.mem.last_term.has_grant()) return false;
+  const auto since = std::max(plan.mem.unlocked_since, plan.mem.started_at);
+  return plan.waits_until(since + plan.longest_lease() + 2 * times::own_log);
+}
+
 bool start_server(Plan& plan) {
-  if (!plan.node->down()) return false;
+  if (!plan.node->down() || races_while_down(plan)) return false;
   if (waits_after_failed_start(plan)) return true;
   // A former primary compares its history with the leader's, even if it follows another member.
   const bool was_primary = (plan.is_primary() || has_own_wal(plan)) && plan.leader_other;
@@ -339,7 +351,7 @@ bool start_lacks_wal(Plan& plan) {
 }
 
 bool server_starting(Plan& plan) {
-  if (plan.node->running()) return false;
+  if (plan.node->running() || plan.node->down()) return false;
   // A replica that only waits for a primary can become the primary itself.
   if (plan.node->has_started() && (!plan.leader_other || (!plan.paused && keeps_own_data(plan))))
     return false;
@@ -371,7 +383,7 @@ constexpr std::array crash_table = {
         "node.",
         yield_to_outside},
     RuleEntry{"restart-in-place",
-              "A crashed primary that still leads is started again.",
+              "A primary that is down and holds the lock is started again.",
               restart_in_place},
     RuleEntry{"promotion-failed",
               "After a failed promotion the node ends its server and releases the lock.",
@@ -381,7 +393,10 @@ constexpr std::array crash_table = {
     RuleEntry{"wait-for-heir",
               "A node that has released the lock gives other members a few seconds to take it.",
               wait_for_candidate},
-    RuleEntry{"start-server", "A server that is down is started as a replica.", start_server},
+    RuleEntry{"start-server",
+              "A server that is down is started as a replica. The last leader's primary first "
+              "races for the lock if it has stopped cleanly.",
+              start_server},
     RuleEntry{"replica-hung",
               "A hung replica is killed if no node has led for primary_response_timeout.",
               replica_hung},

@@ -276,10 +276,11 @@ bool leaves_lock_to_better(Plan& plan, const Probes& probes) {
   return false;
 }
 
-// Whether `peer` has the same WAL as this node, and no operator has chosen between the two.
+// Whether `peer` has the same WAL as this node, and no operator has chosen between the two. A
+// primary has more than its WAL: the rows of its unlogged tables.
 bool is_tied_with(const Situation& s, const PeerStatus& peer) {
-  return peer.lsn == s.node->last_lsn() && !s.cluster->term.released_by(peer.node) &&
-         s.request.candidate != s.id.node;
+  return s.is_replica() && peer.lsn == s.node->last_lsn() &&
+         !s.cluster->term.released_by(peer.node) && s.request.candidate != s.id.node;
 }
 
 // A higher failover_priority counts only for a limited time: `peer` might never get its votes.
@@ -357,7 +358,7 @@ std::vector<Member> keyless_members(const Situation& s) {
 }
 
 bool acquire_lock(Plan& plan) {
-  if (!plan.unlocked || !plan.is_replica()) return false;
+  if (!plan.unlocked || !(plan.is_replica() || data::can_resume(plan))) return false;
   const auto count_from = writers::quiet_since(plan, plan.memory);
   if (plan.node->observed_at < count_from) {
     plan.observe();

@@ -60,8 +60,8 @@ bool race_evidence(Plan& plan) {
 
 // Without a guard this node would not be promoted, so it does not take the lock.
 bool race_unguarded(Plan& plan) {
-  if (!plan.unlocked || plan.f.guard_ready || !plan.is_replica() || plan.standby != nullptr)
-    return false;
+  if (!plan.unlocked || plan.f.guard_ready || plan.standby != nullptr) return false;
+  if (!plan.is_replica() && !data::can_resume(plan)) return false;
   return plan.advise("not taking the lock: the guard is not ready: {}", plan.f.guard_problem);
 }
 

@@ -50,7 +50,7 @@ bool overrides_failsafe(const Situation& s) {
 // has just started may have forgotten its own. Such a node waits until every listed member has
 // answered that it does not lead.
 bool may_lead_elsewhere(Inquiry& s) {
-  if (!s.unlocked || s.standby != nullptr || !s.is_replica()) return false;
+  if (!s.unlocked || s.standby != nullptr || !(s.is_replica() || data::can_resume(s))) return false;
   // A node that must not lead asks, too, if its fence would block such a leader.
   if ((s.id.tags.nofailover && !data::owes_fence(s)) || !failsafe_counts(s)) return false;
   const bool listed = s.cluster->failsafe->contains(s.id.node);
