@@ -1,6 +1,7 @@
 // Tests the steps that create a cluster. Each step can fail, or be repeated.
 #include "pg/create/new_cluster.hpp"
 
+#include "pg/create/initdb_defaults.hpp"
 #include "pg/parts.hpp"
 
 namespace spilo::test {
@@ -28,6 +29,93 @@ TEST_CASE("new cluster: a password that is not ASCII works with the encoding LAT
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
   CHECK(a.value("SHOW server_encoding") == "LATIN1");
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+}
+
+TEST_CASE("new cluster: initdb gets checksums and UTF-8, unless the file says otherwise") {
+  const auto arguments = [](CommandOptions given, int major = 15) {
+    pg::PgOptions options;
+    options.superuser.password = "secret";
+    options.initdb = std::move(given);
+    std::string text;
+    for (const auto& [name, value] : pg::initdb_options(options, major))
+      if (name != "auth") text += fmt::format(" {}={}", name, value);
+    return text;
+  };
+  CHECK(arguments({{"locale", "C"}}) == " encoding=UTF8 data-checksums= locale=C");
+  CHECK(arguments({{"locale", "de_DE"}}) == " data-checksums= locale=de_DE");
+  CHECK(arguments({{"encoding", "LATIN1"}}) == " data-checksums= encoding=LATIN1");
+  const CommandOptions without{{"locale", "de_DE"}, {"no-data-checksums", ""}};
+  CHECK(arguments(without, 17) == " locale=de_DE");
+  CHECK(arguments(without, 18) == " locale=de_DE no-data-checksums=");
+
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  CHECK(node.value("SHOW data_checksums") == "on");
+  CHECK(node.value("SHOW server_encoding") == "UTF8");
+  CHECK(node.value("SELECT upper('é') = 'É'") == "t");
+}
+
+TEST_CASE("new cluster: a superuser without a password is never trusted by default") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.options.superuser.password.clear();
+  node.agent();
+  CHECK(error_of(node.perform(ha::TaskKind::bootstrap)).find("needs a password") !=
+        std::string::npos);
+  CHECK(node.observe().data_dir == NodeView::DataDir::empty);
+
+  // A method for TCP must not leave the socket open.
+  node.options.initdb = {{"auth-host", "trust"}};
+  node.agent();
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  CHECK(node.value("SELECT string_agg(DISTINCT auth_method, ',') FROM pg_hba_file_rules "
+                   "WHERE type = 'local'") == "peer");
+}
+
+TEST_CASE("new cluster: no client connects before the creation is complete") {
+  Bench bench;
+  Node node(bench, "n1");
+  SUBCASE("after initdb") {}
+  SUBCASE("after a bootstrap method") {
+    node.options.bootstrap_method.name = "create";
+    node.options.bootstrap_method.no_params = true;
+    node.options.bootstrap_method.command =
+        fmt::format("{}/initdb -N -A scram-sha-256 --pwfile=/etc/passwd -U super {}",
+                    programs_directory(),
+                    node.options.data_dir);
+  }
+  // pg_isready ends with 2 if no server answers. psql finds the server without the script's argument.
+  node.options.post_bootstrap = fmt::format(
+      "sh -c 'for host in 127.0.0.1 {1}; do {0}/pg_isready -h $host; [ $? = 2 ] || exit 1; done; "
+      "{0}/psql -wX -U super postgres -c \"CREATE UNLOGGED TABLE filled AS SELECT 1\"'",
+      programs_directory(),
+      bench.directory.path());
+  node.agent();
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  CHECK(node.value("SELECT count(*) FROM filled") == "1");
+}
+
+TEST_CASE("new cluster: its data are set aside only if no client can have committed") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.options.pg_hba = {"no valid line"};
+  node.agent();
+  REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());
+  CHECK(node.observe().data_dir == NodeView::DataDir::empty);
+
+  // The public server commits, and ends before the agent has seen it ready.
+  node.options.pg_hba.clear();
+  node.options.bin_name["postgres"] = stand_in(bench, "postgres", R"(case "$*" in
+  *--archive_mode=off | *' -C '*) ;;
+  -D*--listen_addresses=*) echo 'CREATE TABLE t ()' | $real --single -D "$2" postgres; exit 1 ;;
+esac
+exec $real "$@"
+)");
+  node.agent();
+  REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());
+  node.agent();
+  CHECK(node.observe().data_dir == NodeView::DataDir::initialized);
 }
 
 TEST_CASE("new cluster: a failed initdb leaves no password behind, and can be repeated") {

@@ -30,8 +30,8 @@ std::string app_database(const Draft& draft) {
 
 }  // namespace
 
-// Adds our default options for initdb to the user's options. Otherwise a cluster for which the user
-// sets only the locale would have no data checksums.
+// Adds the image's locale and WAL directory to the user's options for initdb. The library adds the
+// encoding and the data checksums.
 void complete_initdb(Draft& draft) {
   const auto* own = draft.find("bootstrap.initdb");
   const auto options = own == nullptr ? CommandOptions() : parse_command_options(*own);
@@ -47,13 +47,11 @@ void complete_initdb(Draft& draft) {
       all.push_back(json::Value::object().set(name, setting));
   };
   for (const auto& [name, setting] : options) add(name, setting);
-  if (!has("encoding") && !has("E")) add("encoding", "UTF8");
   if (!has("locale") && !has("no-locale") && !has("lc-")) {
     auto locale = draft.value("INITDB_LOCALE");
     if (locale.find('.') == locale.npos) locale += ".UTF-8";
     add("locale", locale);
   }
-  if (!has("data-checksums") && !has("no-data-checksums") && !has("k")) add("data-checksums", "");
   if (!draft.out.wal_dir.empty() && !has("waldir") && !has("X")) add("waldir", draft.out.wal_dir);
   draft.set("bootstrap.initdb",
             std::move(all),

@@ -306,7 +306,8 @@ constexpr Key bootstrap[] = {
     {"initdb",
      Kind::options,
      "",
-     "options for `initdb`, such as `[{encoding: UTF8}, data-checksums]`"},
+     "options for `initdb`, such as `[{locale: en_US.UTF-8}]`. A new cluster gets UTF-8 and data "
+     "checksums, unless this list has another encoding or `no-data-checksums`"},
     {"pg_hba", Kind::lines, "", "lines that are added to `pg_hba.conf`"},
     {"method",
      Kind::text,
@@ -316,7 +317,9 @@ constexpr Key bootstrap[] = {
     {"post_bootstrap",
      Kind::text,
      "",
-     "script that runs once in the new cluster; it gets a connection string"},
+     "script that runs once in the new cluster, before clients can connect. It gets the connection "
+     "string of a private socket, also in `PGHOST` and `PGPORT`. WAL is not archived yet, so it "
+     "can't make a backup"},
     {"post_init"},
     {"users", Kind::object, "", "", Use::not_yet}};
 // The keys at the top level of the file that are listed before the sections of the stores.

@@ -306,20 +306,20 @@ struct PgController::Impl {
   // ---- create/bootstrap.cpp ----
   Async<void> bootstrap(ha::Task task);
   Async<void> bootstrap_steps(ha::Task task, DirectoryMethod method);
+  Async<void> prepare_after_initdb(Duration timeout);
+  Async<void> open_new_cluster(Duration timeout);
   void recover_interrupted_bootstrap();
   Result<void> check_port();
 
   // ---- create/restored_cluster.cpp ----
   Async<void> make_restored(DirectoryMethod method);
   WallTime restore_began{};  // of the last call of make_restored()
-  bool is_backup() const;
   void set_aside_unfinished();
   Async<void> recover_restored(DirectoryMethod method, bool is_new);
   Result<std::string> prepare_recovery(const DirectoryMethod& method, bool is_new);
   Async<void> request_new_timeline(DirectoryMethod method);
   Async<void> hold_back_archiving(std::vector<std::string>* more);
   void end_abandoned_recovery();
-  bool pauses_at_target(const DirectoryMethod& method) const;
   Async<void> finish_restore(ha::Task task);
   Async<void> wait_until_recovered();
 
@@ -439,7 +439,7 @@ struct PgController::Impl {
                     background,
                     log};
 
-  std::string created;       // identifies the files of the running creation; empty until they exist
+  std::string created;  // identifies the files of the running creation, while it may discard them
   std::string kept_failure;  // the directory of the last creation that failed
   TimePoint may_write_until = TimePoint::max();
   std::function<Async<void>(std::string reason)> before_planned_stop;  // may be empty

@@ -11,6 +11,8 @@
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
 #include "core/comma_list.hpp"
+#include "create/initdb_defaults.hpp"
+#include "create/private_socket.hpp"
 #include "datadir/creation_tag.hpp"
 #include "impl.hpp"
 #include "upgrade/versions.hpp"
@@ -48,12 +50,30 @@ Result<void> update_backup_marker(const Places& places,
   return data.mark_rewinding(failed);
 }
 
+Error data_came_back() {
+  return Error(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
+}
+
 Result<void> add_creation_tag(const std::string& directory) {
   const auto tag = creation_tag(directory);
   ::rmdir(tag.c_str());  // a snapshot can include the tag of its original
   if (::mkdir(tag.c_str(), 0700) != 0) return file_error("create", tag);
   sync_directory(directory);
   return {};
+}
+
+// Without a password and without rules of the user, only `trust` would admit the agent.
+Result<void> check_superuser_login(const PgOptions& options, const Configuration& configuration) {
+  const auto& settings = configuration.settings();
+  const bool has_rules = !settings.pg_hba.empty() || settings.own_hba_file ||
+                         initdb_has_auth(options) ||
+                         exists(configuration.directory() + "/pg_hba.conf");
+  if (has_rules || !options.superuser.password.empty()) return {};
+  return Error(errc::invalid_argument,
+               "the superuser of a new cluster needs a password: set "
+               "postgresql.authentication.superuser.password. Or admit the agent in "
+               "postgresql.pg_hba, for example with `local all postgres peer` and "
+               "postgresql.use_unix_socket: true");
 }
 
 }  // namespace
@@ -192,10 +212,50 @@ Result<void> PgController::Impl::check_port() {
   return {};
 }
 
+Async<void> PgController::Impl::prepare_after_initdb(Duration timeout) {
+  PrivateSocket socket(session);
+  auto more = socket.open();
+  if (more.has_error()) co_return more.error();
+  // The WAL of a failed attempt would block the archive for the next one.
+  more->emplace_back("--archive_mode=off");
+  std::optional<Following> none;
+  auto done = co_await start_server(true, none, timeout, std::move(*more));
+  if (done.has_value()) done = co_await new_cluster.fill(false);
+  if (done.has_value()) done = co_await stop_server(ha::StopMode::fast, false, 10min, true);
+  co_return done;
+}
+
+// Completes the creation, and only then starts the server for clients.
+Async<void> PgController::Impl::open_new_cluster(Duration timeout) {
+  if (tagged_identity(options.data_dir) != created) co_return data_came_back();
+  const auto before = read_control_file(options.data_dir);
+  if (before.has_error()) co_return before.error();
+  // If this agent was frozen, another node may have created the cluster meanwhile.
+  const auto allowed = may_write("complete the new cluster");
+  if (allowed.has_error()) co_return allowed.error();
+  if (::unlink(places.creating_marker().c_str()) != 0 && errno != ENOENT)
+    co_return file_error("remove", places.creating_marker());
+  sync_directory(parent_of(places.creating_marker()));
+
+  std::optional<Following> none;
+  const auto started = co_await start_server(true, none, timeout);
+  // A server that has never run, for example because of a wrong pg_hba.conf, has no commits of
+  // clients. Only then may bootstrap() set the data aside.
+  const auto after = read_control_file(options.data_dir);
+  const bool unused = postmaster.child() == 0 && !postmaster.live() && after.has_value() &&
+                      after->shut_down() && after->checkpoint == before->checkpoint;
+  if (started.has_error() && unused) co_return started.error();
+  ::rmdir(creation_tag(options.data_dir).c_str());
+  created.clear();
+  co_return started;
+}
+
 Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod method) {
   auto free = check_port();
   if (free.has_error()) co_return free.error();
   const bool restored = !method.command.empty();
+  const auto admitted = restored ? Result<void>() : check_superuser_login(options, configuration);
+  if (admitted.has_error()) co_return admitted.error();
   auto marked = write_file(places.creating_marker(), restored ? restoring_mark : begun_mark, 0600);
   if (marked.has_error()) co_return marked.error();
 
@@ -214,9 +274,8 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
         fmt::format("what {} made is not usable", restored ? method.name : "initdb"));
 
   // A volume that was mounted meanwhile hides the marker.
-  const Error came_back(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
   if (in_place ? !exists(places.creating_marker()) : !directory_observer.has_no_data())
-    co_return came_back;
+    co_return data_came_back();
   marked = add_creation_tag(directory);
   created = tagged_identity(directory);
   if (marked.has_error()) co_return marked.error();
@@ -233,31 +292,13 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
   data.note_new_files();
   const auto fitting = co_await use_programs_of(major_of_data(options.data_dir));
   if (fitting.has_error()) co_return fitting.error();
-  if (restored) {
-    auto recovered = co_await recover_restored(std::move(method), true);
-    if (recovered.has_error()) co_return recovered.error();
-  }
-
-  std::optional<Following> none;
-  auto started = co_await start_server(true, none, task.timeout);
-  if (started.has_error()) co_return started.error();
-  if (!restored) {
-    auto users = co_await new_cluster.create_users();
-    if (users.has_error()) co_return users.error();
-  }
-
-  if (co_await is_cancelled()) co_return Error(errc::cancelled, "bootstrap");
-  auto posted = co_await new_cluster.run_post_bootstrap();
-  if (posted.has_error()) co_return posted.error();
-  if (tagged_identity(options.data_dir) != created) co_return came_back;
-
-  // If this agent was frozen, another node may have created the cluster meanwhile.
-  const auto allowed = may_write("complete the new cluster");
-  if (allowed.has_error()) co_return allowed.error();
-  ::unlink(places.creating_marker().c_str());
-  sync_directory(parent_of(places.creating_marker()));
-  ::rmdir(creation_tag(options.data_dir).c_str());
-  co_return Result<void>{};
+  Result<void> prepared;
+  if (restored)
+    prepared = co_await recover_restored(std::move(method), true);
+  else
+    prepared = co_await prepare_after_initdb(task.timeout);
+  if (prepared.has_error()) co_return prepared.error();
+  co_return co_await open_new_cluster(task.timeout);
 }
 
 }  // namespace spilo::pg

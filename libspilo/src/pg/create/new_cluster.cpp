@@ -10,9 +10,12 @@
 #include "base/answer_due.hpp"
 #include "base/files.hpp"
 #include "base/passwords.hpp"
+#include "create/initdb_defaults.hpp"
+#include "datadir/creation_tag.hpp"
 #include "datadir/writers.hpp"
 #include "model/session_timeouts.hpp"
 #include "pg/base/command.hpp"
+#include "runtime/is_cancelled.hpp"
 #include "settings/settings.hpp"
 
 namespace spilo::pg {
@@ -45,16 +48,11 @@ Async<void> NewCluster::run_initdb() {
   auto marked = copy_.mark_building();
   if (marked.has_error()) co_return marked.error();
   Command command(programs_.path("initdb"));
-  // By default, initdb lets every local user log in. The options from the configuration follow
-  // later and can override this, even for local or for TCP connections alone.
-  if (!options_.superuser.password.empty()) command.arg("--auth=scram-sha-256");
-  bool auth_given = false;
-  for (const auto& [name, value] : options_.initdb) {
+  for (const auto& [name, value] : initdb_options(options_, programs_.major())) {
     if (initdb_refuses(name)) {
       log_.warning("bootstrap.initdb.{} is not used: libspilo sets this option itself", name);
       continue;
     }
-    auth_given = auth_given || name.starts_with("auth");
     // If the configured WAL directory still has files of an interrupted attempt, use another
     // directory.
     const auto given = name == "waldir" ? copy_.free_place(value) : value;
@@ -68,11 +66,6 @@ Async<void> NewCluster::run_initdb() {
     if (written.has_error()) co_return written.error();
     command.arg("--pwfile=" + password_file);
   }
-  if (options_.superuser.password.empty() && !auth_given && options_.pg_hba.empty() &&
-      options_.bootstrap_pg_hba.empty())
-    log_.warning(
-        "every user of this machine can log in to the new cluster as a superuser: set "
-        "postgresql.authentication.superuser.password, or pg_hba");
   command.arg("--pgdata=" + places_.new_dir());
   command.env("LC_MESSAGES", "C");
   say_("initdb");
@@ -85,7 +78,7 @@ Async<void> NewCluster::run_initdb() {
   co_return Result<void>{};
 }
 
-Async<void> NewCluster::create_users() {
+Async<void> NewCluster::create_users(bool restored) {
   say_("creating users");
   const auto file = postmaster_.live();
   if (!file) co_return Error(errc::unavailable, "PostgreSQL ended before its users were created");
@@ -111,8 +104,7 @@ Async<void> NewCluster::create_users() {
   std::vector<std::string> statements;
   // initdb has created the superuser with the configured password. But in a restored cluster, the
   // superuser still has the password from the time of the backup, so set the configured one.
-  if (session_.is_private() && !options_.superuser.username.empty() &&
-      !options_.superuser.password.empty())
+  if (restored && !options_.superuser.username.empty() && !options_.superuser.password.empty())
     statements.push_back(set_role(options_.superuser, "SUPERUSER LOGIN", roles->is_true(0, 0)));
   if (!options_.replication.username.empty() &&
       options_.replication.username != options_.superuser.username)
@@ -153,6 +145,10 @@ Async<void> NewCluster::run_post_bootstrap() {
   Command command;
   command.argv = *words;
   command.arg(conninfo_text(pairs));
+  // A script that ignores its argument must find the private socket, too.
+  command.logs_in = true;
+  for (const auto& [variable, key] : {std::pair("PGHOST", "host"), std::pair("PGPORT", "port")})
+    if (const auto* value = params.find(key)) command.env(variable, *value);
   command.env("PGPASSFILE", places_.passfile());
   command.env("PGOPTIONS", without_timeouts(programs_.major()) + " -c synchronous_commit=local");
   // The script outlives an agent that is killed. With this mark, the next agent ends it.
@@ -167,6 +163,18 @@ Async<void> NewCluster::run_post_bootstrap() {
     co_return Error(
         errc::command_failed,
         fmt::format("post_bootstrap ended with {}: {}", outcome->how(), outcome->last_words()));
+  co_return Result<void>{};
+}
+
+Async<void> NewCluster::fill(bool restored) {
+  const auto files = tagged_identity(options_.data_dir);
+  const auto users = co_await create_users(restored);
+  if (users.has_error()) co_return users.error();
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "bootstrap");
+  const auto posted = co_await run_post_bootstrap();
+  if (posted.has_error()) co_return posted.error();
+  if (tagged_identity(options_.data_dir) != files)
+    co_return Error(errc::conflict, "data_dir was replaced during post_bootstrap");
   co_return Result<void>{};
 }
 

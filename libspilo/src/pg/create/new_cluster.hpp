@@ -34,8 +34,10 @@ class NewCluster {
 
   Async<void> run_initdb();
   // Creates the configured accounts. The server must be running.
-  Async<void> create_users();
+  Async<void> create_users(bool restored = false);
   Async<void> run_post_bootstrap();
+  // Both steps, for a server that listens on a PrivateSocket.
+  Async<void> fill(bool restored);
 
  private:
   const PgOptions& options_;

@@ -6,11 +6,11 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstdlib>
+#include <cstdio>
 #include <cstring>
-#include <filesystem>
 #include <sstream>
 
+#include "create/private_socket.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "datadir/creation_tag.hpp"
 #include "datadir/reset_wal.hpp"
@@ -28,35 +28,6 @@ namespace {
 constexpr std::string_view in_place_mark = "a new cluster is being created in data_dir\n";
 constexpr std::string_view recovery_conf_name = "/postgresql.creating.conf";
 constexpr Duration whole_recovery_limit = std::chrono::hours(24 * 7);
-
-// A directory for the socket of a server. Only the agent's user can enter it, so the server needs
-// no password.
-class PrivateDirectory {
- public:
-  PrivateDirectory() {
-    // /tmp can be read-only in a container, so try TMPDIR first. The path of a socket has at most
-    // 107 bytes.
-    const char* given = std::getenv("TMPDIR");
-    for (std::string path : {std::string(given != nullptr ? given : ""), std::string("/tmp")}) {
-      if (path.empty() || path.size() > 70) continue;
-      path += "/spilo-XXXXXX";
-      if (::mkdtemp(path.data()) == nullptr) continue;
-      path_ = path;
-      break;
-    }
-  }
-  ~PrivateDirectory() {
-    // Remove the directory with its contents: a killed server has left its socket there.
-    std::error_code ignored;
-    if (!path_.empty()) std::filesystem::remove_all(path_, ignored);
-  }
-  PrivateDirectory(const PrivateDirectory&) = delete;
-  PrivateDirectory& operator=(const PrivateDirectory&) = delete;
-  const std::string& path() const noexcept { return path_; }
-
- private:
-  std::string path_;
-};
 
 bool has_signal_file(const std::string& data_dir) {
   return exists(data_dir + "/recovery.signal") || exists(data_dir + "/standby.signal");
@@ -125,6 +96,30 @@ void add_recovery_arguments(std::vector<std::string>& more, bool pauses, bool on
       more.push_back(fmt::format("--{}", setting));
 }
 
+// True if the recovery is to pause at its target. If existing recovery settings are kept,
+// postgresql.auto.conf takes precedence: an administrator or a backup tool wrote it for this recovery.
+bool pauses_at_target(const PgOptions& options, const DirectoryMethod& method) {
+  constexpr std::string_view name = "recovery_target_action";
+  const auto text = read_file(options.data_dir + "/postgresql.auto.conf");
+  auto action = lower_case(method.recovery_conf.get_string(name));
+  if (!method.keep_existing_recovery_conf || text.has_error()) return action == "pause";
+  std::istringstream lines(lower_case(*text));
+  for (std::string line; std::getline(lines >> std::ws, line);)
+    if (line.starts_with(name)) action = line.substr(0, line.find('#'));
+  return action.find("pause") != std::string::npos;
+}
+
+// Whether the program has restored a cluster of which members may exist. A snapshot, or a copy of a
+// stopped server, has no backup_label, so the age of the cluster decides.
+bool is_backup(const PgOptions& options, WallTime restore_began) {
+  if (exists(options.data_dir + "/backup_label")) return true;
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_error()) return false;
+  // A cluster with wal_level=minimal has no standbys. But pg_resetwal also records this level.
+  if (control->minimal_wal && !wal_was_reset(*control)) return false;
+  return initdb_ran_before(control->system_id, restore_began);
+}
+
 }  // namespace
 
 Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
@@ -162,17 +157,6 @@ Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
   // The limit is a week: the program might wait for its backup for long without any output, and
   // there is no other source of the data.
   co_return co_await copier.run(method, std::move(arguments), target, whole_recovery_limit);
-}
-
-// Whether the program has restored a cluster of which members may exist. A snapshot, or a copy of a
-// stopped server, has no backup_label, so the age of the cluster decides.
-bool PgController::Impl::is_backup() const {
-  if (exists(options.data_dir + "/backup_label")) return true;
-  const auto control = read_control_file(options.data_dir);
-  if (control.has_error()) return false;
-  // A cluster with wal_level=minimal has no standbys. But pg_resetwal also records this level.
-  if (control->minimal_wal && !wal_was_reset(*control)) return false;
-  return initdb_ran_before(control->system_id, restore_began);
 }
 
 void PgController::Impl::set_aside_unfinished() {
@@ -282,12 +266,8 @@ Async<void> PgController::Impl::hold_back_archiving(std::vector<std::string>* mo
 }
 
 // Runs the configured recovery to its end, on a server that clients can't reach. If the cluster is
-// new, its accounts then get the configured passwords.
+// new, its accounts then get the configured passwords, and post_bootstrap runs.
 Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is_new) {
-  const PrivateDirectory socket;
-  if (socket.path().empty())
-    co_return Error(errc::command_failed,
-                    fmt::format("make a directory in TMPDIR or /tmp: {}", std::strerror(errno)));
   if (method.keep_existing_recovery_conf && configuration.would_lose_target())
     co_return Error(
         errc::invalid_argument,
@@ -305,7 +285,8 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   if (recovery_settings.has_error()) co_return recovery_settings.error();
   // Without recovery.signal the new cluster would continue the timeline of the backup. Members with
   // newer data of this timeline would then lose them when they join.
-  const bool only_backup = is_new && !has_signal_file(options.data_dir) && is_backup();
+  const bool only_backup =
+      is_new && !has_signal_file(options.data_dir) && is_backup(options, restore_began);
   if (only_backup) {
     const auto requested = co_await request_new_timeline(method);
     if (requested.has_error()) co_return requested.error();
@@ -317,38 +298,33 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
     co_return Error(
         errc::command_failed,
         fmt::format("rename standby.signal in {}: {}", options.data_dir, std::strerror(errno)));
-  const bool pauses = pauses_at_target(method);
-  const auto hba = options.data_dir + "/pg_hba.creating.conf";
-  auto written = write_file(hba, "local all all trust\n", 0600);
-  if (written.has_error()) co_return written.error();
+  const bool pauses = pauses_at_target(options, method);
   // Put the recovery settings in a file, because they contain passwords. Every local user can read the
   // arguments of a process.
   const auto conf = options.data_dir + std::string(recovery_conf_name);
-  written = write_file(conf, *recovery_settings, 0600);
+  const auto written = write_file(conf, *recovery_settings, 0600);
   if (written.has_error()) co_return written.error();
-  std::vector<std::string> more{"--config-file=" + conf};
+  PrivateSocket socket(session);
+  const auto opened = socket.open();
+  if (opened.has_error()) co_return opened.error();
+  auto more = *opened;
+  more.push_back("--config-file=" + conf);
   add_recovery_arguments(more, pauses, only_backup);
   if (is_new) {
     const auto held = co_await hold_back_archiving(&more);
     if (held.has_error()) co_return held.error();
   }
-  more.emplace_back("--listen_addresses=");
-  more.push_back("--unix_socket_directories=" + socket.path());
-  more.push_back("--hba_file=" + hba);
   say(is_new ? "starting after custom bootstrap" : "recovering as recovery.signal asks");
   log.info(
       "the restored cluster is recovering; check it with psql -h {} -p {}{}",
-      socket.path(),
+      socket.directory(),
       options.port,
       pauses ? ", and end a pause at the recovery target with SELECT pg_wal_replay_resume()" : "");
   const auto pid = spawn_postmaster(false, std::move(more));
   if (pid.has_error()) co_return pid.error();
-  session.use_private_socket(socket.path());
   auto done = co_await wait_until_recovered();
-  if (done.has_value() && is_new) done = co_await new_cluster.create_users();
+  if (done.has_value() && is_new) done = co_await new_cluster.fill(true);
   if (done.has_value()) done = co_await stop_server(ha::StopMode::fast, false, 10min, true);
-  session.use_private_socket({});
-  ::unlink(hba.c_str());
   ::unlink(conf.c_str());
   co_return done;
 }
@@ -365,19 +341,6 @@ void PgController::Impl::end_abandoned_recovery() {
   const auto killed = postmaster.kill_now();
   if (killed.has_error()) return log.error("{}", killed.error().text());
   postmaster.ended(file->pid);
-}
-
-// True if the recovery is to pause at its target. If existing recovery settings are kept,
-// postgresql.auto.conf takes precedence: an administrator or a backup tool wrote it for this recovery.
-bool PgController::Impl::pauses_at_target(const DirectoryMethod& method) const {
-  constexpr std::string_view name = "recovery_target_action";
-  const auto text = read_file(options.data_dir + "/postgresql.auto.conf");
-  auto action = lower_case(method.recovery_conf.get_string(name));
-  if (!method.keep_existing_recovery_conf || text.has_error()) return action == "pause";
-  std::istringstream lines(lower_case(*text));
-  for (std::string line; std::getline(lines >> std::ws, line);)
-    if (line.starts_with(name)) action = line.substr(0, line.find('#'));
-  return action.find("pause") != std::string::npos;
 }
 
 // Runs the recovery of an existing cluster whose data directory has recovery.signal. An

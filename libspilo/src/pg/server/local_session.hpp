@@ -54,8 +54,8 @@ class LocalSession {
   // new sessions wait for a lock: each further login would take up one more connection.
   void wait_for_login(const PostmasterFile& file);
 
-  // From now on, connects through the socket in this directory. During a recovery the server
-  // listens only there, to keep clients out. Empty: connects as usual again.
+  // From now on, connects through the socket in this directory. See PrivateSocket.
+  // Empty: connects as usual again.
   void use_private_socket(std::string directory) { private_socket_ = std::move(directory); }
   bool is_private() const noexcept { return !private_socket_.empty(); }
 

@@ -1,0 +1,44 @@
+#include "create/private_socket.hpp"
+
+#include <fmt/format.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <cstring>
+#include <filesystem>
+
+#include "base/files.hpp"
+
+namespace spilo::pg {
+
+PrivateSocket::~PrivateSocket() {
+  if (directory_.empty()) return;
+  session_.use_private_socket({});
+  std::error_code ignored;
+  std::filesystem::remove_all(directory_, ignored);
+}
+
+Result<std::vector<std::string>> PrivateSocket::open() {
+  // /tmp can be read-only in a container, so try TMPDIR first. The path of a socket has at most
+  // 107 bytes.
+  const char* given = std::getenv("TMPDIR");
+  for (std::string path : {std::string(given != nullptr ? given : ""), std::string("/tmp")}) {
+    if (!path.starts_with('/') || path.size() > 70) continue;
+    path += "/spilo-XXXXXX";
+    if (::mkdtemp(path.data()) == nullptr) continue;
+    directory_ = path;
+    break;
+  }
+  if (directory_.empty())
+    return Error(errc::command_failed,
+                 fmt::format("make a directory in TMPDIR or /tmp: {}", std::strerror(errno)));
+
+  const auto hba = directory_ + "/pg_hba.conf";
+  const auto written = write_file(hba, "local all all trust\nlocal replication all trust\n", 0600);
+  if (written.has_error()) return written.error();
+  session_.use_private_socket(directory_);
+  return std::vector<std::string>{
+      "--listen_addresses=", "--unix_socket_directories=" + directory_, "--hba_file=" + hba};
+}
+
+}  // namespace spilo::pg
