@@ -214,7 +214,7 @@ Result<void> PgController::Impl::check_port() {
 
 Async<void> PgController::Impl::prepare_after_initdb(Duration timeout) {
   PrivateSocket socket(session);
-  auto more = socket.open();
+  auto more = socket.open(places.data_dir());
   if (more.has_error()) co_return more.error();
   // The WAL of a failed attempt would block the archive for the next one.
   more->emplace_back("--archive_mode=off");

@@ -18,12 +18,13 @@ PrivateSocket::~PrivateSocket() {
   std::filesystem::remove_all(directory_, ignored);
 }
 
-Result<std::vector<std::string>> PrivateSocket::open() {
-  // /tmp can be read-only in a container, so try TMPDIR first. The path of a socket has at most
-  // 107 bytes.
+Result<std::vector<std::string>> PrivateSocket::open(const std::string& data_dir) {
+  // /tmp can be read-only in a container or a systemd unit. The path of a socket has at most 107
+  // bytes, and a comma would split it.
   const char* given = std::getenv("TMPDIR");
-  for (std::string path : {std::string(given != nullptr ? given : ""), std::string("/tmp")}) {
-    if (!path.starts_with('/') || path.size() > 70) continue;
+  const std::string places[] = {given != nullptr ? given : "", "/tmp", parent_of(data_dir)};
+  for (auto path : places) {
+    if (!path.starts_with('/') || path.size() > 70 || path.find(',') != path.npos) continue;
     path += "/spilo-XXXXXX";
     if (::mkdtemp(path.data()) == nullptr) continue;
     directory_ = path;
@@ -31,7 +32,8 @@ Result<std::vector<std::string>> PrivateSocket::open() {
   }
   if (directory_.empty())
     return Error(errc::command_failed,
-                 fmt::format("make a directory in TMPDIR or /tmp: {}", std::strerror(errno)));
+                 fmt::format("make a directory in TMPDIR, /tmp or beside data_dir: {}",
+                             std::strerror(errno)));
 
   const auto hba = directory_ + "/pg_hba.conf";
   const auto written = write_file(hba, "local all all trust\nlocal replication all trust\n", 0600);

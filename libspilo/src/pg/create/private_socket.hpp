@@ -18,7 +18,7 @@ class PrivateSocket {
 
   // Creates the directory, and returns the arguments for the server. The session uses the socket
   // until this object is destroyed.
-  Result<std::vector<std::string>> open();
+  Result<std::vector<std::string>> open(const std::string& data_dir);
   const std::string& directory() const noexcept { return directory_; }
 
  private:

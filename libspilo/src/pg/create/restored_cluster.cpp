@@ -305,7 +305,7 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   const auto written = write_file(conf, *recovery_settings, 0600);
   if (written.has_error()) co_return written.error();
   PrivateSocket socket(session);
-  const auto opened = socket.open();
+  const auto opened = socket.open(places.data_dir());
   if (opened.has_error()) co_return opened.error();
   auto more = *opened;
   more.push_back("--config-file=" + conf);
