@@ -4,6 +4,7 @@
 #   BIN               directory of spilod, spilo-guard and spilo-writer
 #   STORE             name of a file in stores/, without .sh
 #   SCOPE             name of the cluster to which the next new nodes belong (demo); several clusters can share WORK and the store
+#   REPLICATION_SETTINGS  empty for libspilo's defaults. If it is not set, the cluster is asynchronous, as most tests need it
 # The functions below set WORK (directory of all files), NODES, and for each node REST_PORT, PG_PORT and SPILOD (process id of the agent).
 # PostgreSQL refuses to run as root, so all servers run as an unprivileged user. cluster_destroy ends all processes, each by its own id.
 #
@@ -28,6 +29,8 @@ TTL=${TTL:-${store_ttl:-5}}
 LEASE=$((TTL * ${store_ttls:-1})) # seconds from the last renewal of a dead node until its keys are free
 LOOP_WAIT=${LOOP_WAIT:-1}
 RETRY_TIMEOUT=${RETRY_TIMEOUT:-2}
+# Each test chooses its mode itself. The settings are merged, so a key of the same name in `dcs` wins.
+REPLICATION_SETTINGS=${REPLICATION_SETTINGS-synchronous_mode: false, synchronous_mode_strict: false}
 declare -A REST_PORT PG_PORT SPILOD
 declare -A PORT_HOST # the host of a port that is not on 127.0.0.1
 NODES=()
@@ -150,6 +153,11 @@ store_stop() { # kills the store's server, as in a crash
 
 # ---- nodes --------------------------------------------------------------------------------------
 
+replication_lines() {
+  [ -n "$REPLICATION_SETTINGS" ] || return 0
+  echo "    <<: {$REPLICATION_SETTINGS}"
+  echo "    primary_start_timeout: ${PRIMARY_START_TIMEOUT:-0}"
+}
 node_config() {
   local node=$1 host
   host=$(node_host "$node")
@@ -165,7 +173,7 @@ bootstrap:
     ttl: $TTL
     loop_wait: $LOOP_WAIT
     retry_timeout: $RETRY_TIMEOUT
-    primary_start_timeout: ${PRIMARY_START_TIMEOUT:-0}
+$(replication_lines)
     postgresql:
       use_pg_rewind: true
       parameters: {max_connections: 50}

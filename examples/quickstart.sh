@@ -44,6 +44,8 @@ if [ -z "$build" ]; then
   echo "built into $build/bin"
 fi
 
+random_password() { od -An -N16 -tx1 /dev/urandom | tr -d ' \n'; }
+SUPERUSER_PASSWORD=$(random_password) REPLICATION_PASSWORD=$(random_password) REPLICATION_SETTINGS=
 source examples/cluster.sh
 WORK=$(mktemp -d /tmp/spilo-quickstart-XXXXXX)
 # If this script runs as root, the nodes run as another user. That user might have no access to our home directory, so copy the programs.
@@ -75,10 +77,9 @@ has_quorum() {
   for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || role_is "$node" quorum || return 1; done
 }
 
-title "three nodes on $store_title, with synchronous_mode: quorum"
+title "three nodes on $store_title"
 cluster_create n1 n2 n3
 cluster_start
-ctl edit-config --force -q -s synchronous_mode=quorum >/dev/null
 wait_for 60 has_quorum || die "commits do not wait for the replicas after 60 s"
 ctl list
 
@@ -133,8 +134,8 @@ cat <<'TEXT'
 
 No acknowledged row was lost, and at no time did two nodes acknowledge rows. If a leader's server and
 agent both refuse connections, a replica revokes the lock at once. A server without an agent, or a silent
-machine, keeps the lock until its lease expires. Without synchronous_mode, which is off by default, a
-killed node also costs the lease, and a failover may lose the last rows.
+machine, keeps the lock until its lease expires. This needed no setting: by default,
+each commit waits for one of the two replicas.
 TEXT
 
 title "the end"

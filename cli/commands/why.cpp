@@ -106,7 +106,8 @@ Exit why(App& app, const VerbOptions& options) {
   } else {
     app.terminal().err(of_cluster);
   }
-  if (const auto text = missing_fence(picture.view); !text.empty()) app.note(text);
+  for (const auto& text : {missing_fence(picture.view), strict_without_spare(picture.view)})
+    if (!text.empty()) app.note(text);
   if (story.empty() && silent.empty()) app.note("No decision is recorded in that time.");
   for (const auto& line : silent) app.note(line);
   return silent.size() == members.size() ? Exit::error : Exit::done;

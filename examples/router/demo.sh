@@ -27,7 +27,7 @@ if [ -z "$build" ]; then
   with_progress cmake --build --preset default -j "$(compile_jobs)" --target spilod spiloctl spilo_router
 fi
 
-STORE=sqlite TTL=10 RETRY_TIMEOUT=4
+STORE=sqlite TTL=10 RETRY_TIMEOUT=4 REPLICATION_SETTINGS=
 source examples/cluster.sh
 WORK=$(mktemp -d /tmp/spilo-router-demo-XXXXXX)
 BIN=$WORK/bin
@@ -88,7 +88,7 @@ replace_leader() { # replace_leader COMMAND…: the command stops the leader's n
 
 say "starting three nodes with quorum commit, and a router"
 cluster_create n1 n2 n3
-sed -i 's/^  authentication:/&\n    router: {password: seKret-of-router}/; s/^  dcs:/&\n    synchronous_mode: quorum/' "$WORK"/n?.yml
+sed -i 's/^  authentication:/&\n    router: {password: seKret-of-router}/' "$WORK"/n?.yml
 cluster_start
 wait_for 60 is_healthy || die "commits do not wait for the replicas after 60 s"
 sql "$LEADER" "CREATE ROLE app LOGIN PASSWORD 'seKret-of-app'; CREATE TABLE demo (client int, n int); GRANT ALL ON demo TO app"

@@ -23,6 +23,29 @@ TEST_CASE("doctor: secrets in the cluster's configuration") {
   CHECK_FALSE(is_found("password_encryption", "scram-sha-256"));
 }
 
+TEST_CASE("doctor: the replication defaults") {
+  const auto fixes = [](const char* document, std::size_t members) {
+    ClusterView view;
+    view.config = parse_dynamic_config(*json::parse(document));
+    view.leader.emplace();
+    view.members.resize(members);
+    view.sync.voters.resize(members - 1);
+    std::string out;
+    for (const auto& one : findings_of_keys(view)) out += one.fix;
+    return out;
+  };
+  const auto* fresh = R"({"synchronous_mode": "quorum", "synchronous_nofailover": false})";
+  const auto* strict =
+      R"({"synchronous_mode": "quorum", "synchronous_mode_strict": true, "strict_by_default": true})";
+
+  CHECK(fixes(fresh, 1).empty());
+  CHECK(fixes(fresh, 2).empty());
+  CHECK(fixes(strict, 3).empty());
+  CHECK(fixes(fresh, 3).find("synchronous_mode_strict=true") != std::string::npos);
+  CHECK(fixes(strict, 2).find("synchronous_mode_strict=null") != std::string::npos);
+  CHECK(fixes(R"({"synchronous_mode": "quorum", "synchronous_mode_strict": true})", 2).empty());
+}
+
 TEST_CASE("doctor: why silence_timeout is not armed") {
   ClusterView view;
   view.config = parse_dynamic_config(

@@ -9,3 +9,10 @@ function(faults name)
 endfunction()
 faults(quorum --store etcd --mode quorum --seed 4698 --rounds 4)
 faults(setups --store etcd --mode on --setup archive cascade workload --only power-off,switchover,reinit --seed 3 --rounds 2)
+# The files choose no mode and no timeout, and no acknowledged commit may be lost.
+foreach(nodes 2 3)
+  faults(defaults_${nodes} --store etcd --mode default --nodes ${nodes} --seed ${nodes} --rounds 8
+         --only kill-agent,kill-postgres,power-off,freeze-agent,freeze-postgres,suspend,cut)
+  set_tests_properties(faults_defaults_${nodes} PROPERTIES TIMEOUT 2400)
+  spilo_long(faults_defaults_${nodes})
+endforeach()

@@ -30,14 +30,14 @@ class Settings:
     """What a cluster is created with."""
 
     nodes: int
-    mode: str  # async, on, quorum
+    mode: str  # async, on, quorum; default: the files choose no mode and no timeout
     strict: bool
     ttl: int
     primary_start_timeout: int
     setups: tuple[str, ...]
 
     def synchronous_mode(self) -> str:
-        return {"async": "off"}.get(self.mode, self.mode)
+        return {"async": "off", "default": "null"}.get(self.mode, self.mode)
 
 
 class Node(Host):
@@ -57,15 +57,18 @@ class Node(Host):
 
     def configure(self, store: Store, settings: Settings, postgres: Path) -> None:
         rest, sql = f"{self.address}:{REST_PORT}", f"{self.address}:{SQL_PORT}"
-        dynamic = {
+        chosen = {
             "ttl": settings.ttl,
             "loop_wait": 2,
             "retry_timeout": max(settings.ttl // 2 - 1, 1),
             "primary_start_timeout": settings.primary_start_timeout,
             "synchronous_mode": settings.synchronous_mode(),
             "synchronous_mode_strict": settings.strict,
+        }
+        dynamic = {
+            **({} if settings.mode == "default" else chosen),
+            # The disks of these nodes are small.
             "postgresql": {
-                "use_pg_rewind": True,
                 "parameters": {
                     "max_connections": 100,
                     "max_wal_size": "96MB",

@@ -1,4 +1,5 @@
 """A round plays faults, waits until the cluster is healthy again, and checks what clients saw."""
+import shutil
 import time
 from collections.abc import Sequence
 
@@ -46,6 +47,8 @@ class Rounds:
         """One round; false when a promise was broken."""
         self.figures.last = "; ".join(map(str, events))
         self.say(f"== round {number}: {self.figures.last}")
+        for node in self.cluster.nodes:
+            remove_diverged_wal(node)
         began = now()
         notes = self.player.play(events)
         failures = list(notes.failures)
@@ -188,6 +191,7 @@ class Rounds:
             )
             for node in self.cluster.nodes:
                 query(node.address, f"select bt_index_check('{TABLE}_pkey', true)")
+                remove_diverged_wal(node)
                 wait_for_removal_of_old_data(node)
         except (TimeoutError, DatabaseError) as error:
             failures.append(str(error))
@@ -196,6 +200,12 @@ class Rounds:
         for failure in failures:
             self.say(f"FAILURE: {failure}")
         self.figures.failures += failures
+
+
+def remove_diverged_wal(node: Node) -> None:
+    """In an asynchronous cluster the agent keeps this WAL until an operator deletes it."""
+    for path in node.disk.top.glob("data.diverged-*"):
+        shutil.rmtree(path)
 
 
 def wait_for_removal_of_old_data(node: Node) -> None:

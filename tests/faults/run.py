@@ -83,9 +83,10 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--store", choices=STORES, default="etcd", help="default: %(default)s")
     parser.add_argument(
         "--mode",
-        choices=("async", "on", "quorum"),
+        choices=("async", "on", "quorum", "default"),
         default="quorum",
-        help="synchronous_mode: which standbys commits wait for; " "default: %(default)s",
+        help="synchronous_mode: which standbys commits wait for. With `default` the files set "
+        "neither a mode nor a ttl or timeout; default: %(default)s",
     )
     parser.add_argument("--strict", action="store_true", help="synchronous_mode_strict")
     parser.add_argument(
@@ -167,6 +168,8 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     options = parser.parse_args(arguments)
     if options.nodes == 2 and {"nofailover", "nosync"} & set(options.setup):
         parser.error("nofailover and nosync need at least 3 nodes, so that a replica can lead")
+    if options.mode == "default":
+        options.ttl = 10  # libspilo's default, from which the lengths of the faults follow
     return options
 
 

@@ -53,7 +53,7 @@ name: {0}
 log: {{dir: {2}}}
 restapi: {{listen: "127.0.0.1:{3}", connect_address: "127.0.0.1:{3}"}}
 bootstrap:
-  dcs: {{ttl: {6}, loop_wait: 1, retry_timeout: 2}}
+  dcs: {{ttl: {6}, loop_wait: 1, retry_timeout: 2, synchronous_mode: false}}
   initdb: [{{locale: C}}, no-sync]
 postgresql:
   listen: 127.0.0.1:{4}

@@ -99,7 +99,7 @@ YAML="tags: {nostream: false}" add n2
 stop_node n2
 ctl edit-config -q --force -s synchronous_mode=quorum -s postgresql.use_slots=false -s pause=true
 examine
-for code in synchronous-standby synchronous-strict use-slots paused; do finds "$code"; done
+for code in synchronous-standby use-slots paused; do finds "$code"; done
 LEVEL=not_checked finds member n2
 
 say "== corrections"

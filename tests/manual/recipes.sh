@@ -79,13 +79,14 @@ installation() {
 
 operation() {
   run 1 operating 'spiloctl list'
+  has_quorum
   run 1 operating switchover
-  healthy
+  has_quorum
   for text in 'switchover --force' --no-terminate; do
     run 1 operating "$text"
-    healthy
+    has_quorum
     run 1 operating '--candidate n2'
-    healthy
+    has_quorum
   done
   block 1 operating spilo_router >/dev/null # see tests/router
   block 1 operating 'spilo-setup reboot' >/dev/null # see tests/setup

@@ -103,6 +103,15 @@ TEST_CASE("the new primary lacks rows of the old one, and of a replica that cras
       std::chrono::seconds(20)));
   CHECK(c.logged.find("rejoin n2: rewind") != std::string::npos);
   CHECK(c.logged.find("copying everything") == std::string::npos);
+  // Replication is asynchronous, so the WAL with the lost rows is kept, and no older segment.
+  std::vector<std::string> kept;
+  const auto parent = std::filesystem::path(c.options.data_dir).parent_path();
+  for (const auto& entry : std::filesystem::directory_iterator(parent))
+    if (entry.path().string().starts_with(c.options.data_dir + ".diverged-1-"))
+      for (const auto& file : std::filesystem::directory_iterator(entry))
+        if (!file.path().has_extension()) kept.push_back(file.path().filename());
+  REQUIRE(kept.size() == 1);
+  CHECK(kept.front() > old_segment);
 
   // An operator wants a new copy of the old primary's data. Before that, the archive gets the WAL that
   // it has refused until now.

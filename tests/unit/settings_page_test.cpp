@@ -17,6 +17,7 @@
 #include "config_texts.hpp"
 #include "model/cluster_settings.hpp"
 #include "model/dynamic_config.hpp"
+#include "model/replication_defaults.hpp"
 #include "model/setting_places.hpp"
 #include "model/spelling.hpp"
 
@@ -177,13 +178,15 @@ TEST_CASE("settings: a default on the page is what a node uses") {
     out.document = json::Value();
     return out;
   };
+  auto defaults = json::Value::object();
+  add_replication_defaults(defaults);
   for (const auto& setting : cluster_settings) {
     const auto value = default_value(setting.initial);
     if (value.empty()) continue;
     CAPTURE(setting.name);
-    auto document = json::Value::object();
+    auto document = defaults;
     document.set(std::string(setting.name), config::parse_yaml_value(value).value());
-    CHECK((without_document(document) == without_document(json::Value::object())));
+    CHECK((without_document(document) == without_document(defaults)));
   }
 }
 

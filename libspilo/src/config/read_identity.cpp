@@ -7,6 +7,7 @@
 #include "model/codec.hpp"
 #include "model/dynamic_config.hpp"
 #include "model/known_tags.hpp"
+#include "model/replication_defaults.hpp"
 #include "model/setting_places.hpp"
 #include "model/spelling.hpp"
 #include "model/zone_name.hpp"
@@ -174,6 +175,9 @@ json::Value first_config(const json::Value& document, Reporter& report) {
     if (const auto* text = value.as_string();
         !value.is_null() && (text == nullptr || !text->empty()))
       out.set(key, std::move(value));
+  // Strict mode must apply from the first commit, before the leader could add the default mode.
+  if (parsed && parsed->synchronous_mode_strict && !parsed->standby_cluster)
+    add_replication_defaults(out);
   return out;
 }
 

@@ -50,6 +50,7 @@ Expected<Client::Explanation> explain_cluster(front::ClientCaller& caller) {
   out.notes.push_back(picture.document.get_string("zone_problem"));
   out.notes.push_back(control::state_of_failback(cluster, picture.view));
   out.notes.push_back(control::missing_fence(picture.view));
+  out.notes.push_back(control::strict_without_spare(picture.view));
   std::erase(out.notes, std::string());
   return out;
 }

@@ -107,6 +107,7 @@ struct Identity {
   bool can_upgrade = false;     // as Member::can_upgrade
   bool logs_heartbeats = true;  // false: an idle node does not repeat its last line in the log
   std::string zone = {};        // the setting `site`; empty: none
+  bool sets_defaults = false;   // as Member::sets_defaults
   bool operator==(const Identity&) const = default;
 };
 

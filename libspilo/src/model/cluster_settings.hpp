@@ -66,13 +66,24 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "`true`",
      "while the store is unavailable, the leader continues on the promises of all members"},
     {"synchronous_mode",
-     "`false`",
-     "`true`: commits wait for chosen standbys. `quorum`: they wait for any "
-     "`synchronous_node_count` of all standbys"},
+     "`quorum`",
+     "`quorum`: commits wait for any `synchronous_node_count` of all standbys. `true`: they wait "
+     "for chosen standbys. `false`: a failover can lose commits. The leader [writes the "
+     "default](../replication.md#the-defaults)"},
     {"synchronous_mode_strict",
-     "`false`",
-     "commits keep waiting while there is no standby",
+     "",
+     "commits keep waiting while there is no standby. If not set, the leader sets it to `true` "
+     "once two standbys that can be elected stream from it",
      &DynamicConfig::synchronous_mode_strict},
+    {"strict_by_default",
+     "",
+     "the leader sets it when it switches strict mode on",
+     &DynamicConfig::strict_by_default},
+    {"synchronous_nofailover",
+     "",
+     "`false`: commits do not wait for a replica with the tag `nofailover`, unless you have set "
+     "strict mode. The leader sets it to `false` together with the default mode",
+     &DynamicConfig::synchronous_nofailover},
     {"synchronous_node_count",
      "1",
      "standbys that a commit waits for",
@@ -102,15 +113,17 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "bytes",
      -1},
     {"primary_start_timeout",
-     "300",
+     "",
      "seconds for a crashed primary to start again before another node takes over; 0: take over at "
-     "once",
+     "once. If not set, it is 300; in a synchronous mode with `primary_response_timeout` it is 25, "
+     "or 0 in strict mode",
      &DynamicConfig::primary_start_timeout},
     {"primary_response_timeout",
      "",
      "seconds for a primary that does not answer, whose disk hangs, or that starts again in a "
      "[planned restart](../fast-failover.md#crashed-and-hung-primaries), before another node takes "
-     "over; at least `retry_timeout`. If not set, `primary_start_timeout` applies",
+     "over; at least `retry_timeout`. If not set, `primary_start_timeout` applies. In a "
+     "synchronous mode without both, the leader sets it to 25",
      &DynamicConfig::primary_response_timeout},
     {"primary_stop_timeout",
      "0",

@@ -98,6 +98,8 @@ struct Member {
   std::string zone = {};     // the field `site`; empty: none
   // What this replica lacks to do a primary's whole job, such as a library. libspilo only.
   std::vector<std::string> unfit = {};
+  // Its agent knows the defaults of model/replication_defaults.hpp. libspilo only, from 0.5.0 on.
+  bool sets_defaults = false;
   bool operator==(const Member&) const = default;
 };
 

@@ -128,6 +128,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.branched_early = data.get_bool("branched_early");
   out.can_fence = data.get_bool("can_fence");
   out.can_upgrade = data.get_bool("can_upgrade");
+  out.sets_defaults = data.get_bool("sets_defaults");
   out.data_unusable = data.get_bool("data_unusable");
   out.zone = data.get_string("site");
   out.unfit = lacks_in(data.find("unfit"));
@@ -178,6 +179,7 @@ std::string dump_member(const Member& member) {
   if (member.branched_early) out.set("branched_early", true);
   if (member.can_fence) out.set("can_fence", true);
   if (member.can_upgrade) out.set("can_upgrade", true);
+  if (member.sets_defaults) out.set("sets_defaults", true);
   if (member.data_unusable) out.set("data_unusable", true);
   if (!member.zone.empty()) out.set("site", member.zone);
   if (!member.unfit.empty()) out.set("unfit", lacks_json(member.unfit));

@@ -8,6 +8,7 @@
 #include "logical_consumers.hpp"
 #include "model/codec.hpp"
 #include "model/postgresql_section.hpp"
+#include "model/replication_defaults.hpp"
 #include "model/spelling.hpp"
 #include "zones.hpp"
 
@@ -172,6 +173,16 @@ void adjust(Timing& timing) {
   }
 }
 
+// In a synchronous mode a failover loses nothing, and is faster than crash recovery. But without
+// strict mode the successor may commit alone until the old primary is rewound, so a short recovery
+// goes first. Without primary_response_timeout, this limit would also apply to a slow answer.
+void shorten_start_timeout(const json::Value& document, DynamicConfig& out) {
+  if (!out.synchronous_mode || out.standby_cluster || !out.primary_response_timeout) return;
+  if (present(document, "primary_start_timeout") || present(document, "master_start_timeout"))
+    return;
+  out.primary_start_timeout = out.synchronous_mode_strict ? seconds(0) : usual_primary_timeout;
+}
+
 }  // namespace
 
 Timing complete_timing(std::optional<Duration> ttl,
@@ -216,6 +227,10 @@ std::string StandbyCluster::conninfo() const {
   return "host=" + quoted(host) + " port=" + quoted(port);
 }
 
+bool has_setting(const json::Value& document, std::string_view key) {
+  return present(document, key) != nullptr;
+}
+
 bool is_quorum(const json::Value& value) {
   const auto* text = value.as_string();
   return text != nullptr && lower_case(*text) == "quorum";
@@ -245,6 +260,8 @@ std::optional<DynamicConfig> parse_dynamic_config(const json::Value& document) {
     out.quorum_mode = is_quorum(*mode);
     out.synchronous_mode = out.quorum_mode || parse_switch(*mode).value_or(false);
   }
+  out.strict_by_default = out.strict_by_default && out.synchronous_mode_strict;
+  shorten_start_timeout(document, out);
   out.synchronous_cross_site =
       parse_cross_zone(document.get_string("synchronous_cross_site")).value_or(CrossZone::any);
   if (const auto* postgresql = document.find("postgresql")) {

@@ -103,6 +103,8 @@ struct DynamicConfig {
   Duration failback_after{};
   // Whether logical consumers wait for the synchronous standbys. No value: not set.
   std::optional<bool> manage_synchronized_standby_slots = {};
+  bool synchronous_nofailover = true;  // see may_be_synchronous()
+  bool strict_by_default = false;      // strict mode is on, and the leader has switched it on
   bool operator==(const DynamicConfig&) const = default;
 };
 
@@ -131,6 +133,9 @@ std::vector<Violation> adjusted_settings(const json::Value& document);
 // Returns the results of adjusted_settings() for `after` that are not also results for `before`.
 std::vector<Violation> adjustments_of_change(const json::Value& before, const json::Value& after);
 bool is_dynamic_config_key(std::string_view key) noexcept;
+
+// Whether the document has this key with a value other than null.
+bool has_setting(const json::Value& document, std::string_view key);
 
 // Whether `synchronous_mode` is "quorum", in upper or lower case.
 bool is_quorum(const json::Value& value);

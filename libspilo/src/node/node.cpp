@@ -96,6 +96,7 @@ void Node::Impl::use_peer_options() {
 // the first session with the store has the cluster's ttl.
 void Node::Impl::know_cluster(ha::Identity& identity) const {
   identity.can_upgrade = true;
+  identity.sets_defaults = true;
   identity.new_to_stores = !last_known;
   // A configuration that has appeared since the start may be another site's.
   if (!last_known) return;

@@ -7,6 +7,7 @@
 #include <tuple>
 
 #include "control/base/member_word.hpp"
+#include "control/inspect/why.hpp"
 #include "control/inspect/zone_checks.hpp"
 #include "model/codec.hpp"
 #include "model/silence_timeout.hpp"
@@ -55,22 +56,44 @@ void find_secrets(doctor::Findings& out, const std::string& path, const json::Va
             "Move the secret into a file on each node, and replace it with a new one.");
 }
 
+// Once its key has expired, only its slot tells of a lost member.
+std::vector<std::string> absent_members(const ClusterView& view) {
+  auto absent = view.status.retain_slots;
+  for (const auto* group : {&view.members, &view.left})
+    for (const auto& member : *group) std::erase(absent, codec::slot_name(member.name));
+  for (const auto& member : view.left) absent.push_back(member.name.str());
+  return absent;
+}
+
 void check_replication_mode(doctor::Findings& out, const ClusterView& view) {
   const auto& config = *view.config;
   if (!config.synchronous_mode)
     return out.add(check::synchronous_mode,
                    "Replication is asynchronous, so a failover can lose acknowledged commits.",
-                   "Run `spiloctl edit-config -s synchronous_mode=quorum`.");
+                   has_setting(config.document, "synchronous_mode")
+                       ? "Run `spiloctl edit-config -s synchronous_mode=quorum`."
+                       : "The leader switches to quorum commit once all members run libspilo 0.5.0 "
+                         "or later, unless you set synchronous_standby_names yourself. To switch "
+                         "now, run `spiloctl edit-config -s synchronous_mode=quorum`.");
 
-  if (view.sync.voters.empty())
+  // A single node has no failover that could lose a commit.
+  const auto electable = std::ranges::count_if(
+      view.members, [](const Member& member) { return !member.tags.nofailover; });
+  const bool needs_standby =
+      electable > 1 || !absent_members(view).empty() || config.synchronous_mode_strict;
+  if (view.sync.voters.empty() && needs_standby)
     out.add(check::synchronous_standby,
             "The cluster has no synchronous standby, so no member can take over by itself.",
-            "Start a replica without the tags nosync and replicatefrom.");
-  if (config.document.find("synchronous_mode_strict") == nullptr)
+            "Start a replica without the tags nosync, nofailover and replicatefrom.");
+  if (view.sync.voters.size() > 1 && !has_setting(config.document, "synchronous_mode_strict"))
     out.add(check::synchronous_strict,
             "A primary that has lost all its standbys commits alone.",
-            "Run `spiloctl edit-config -s synchronous_mode_strict=true` to let commits wait "
-            "instead. Set it to false if you prefer availability.");
+            "The leader switches strict mode on once all members run libspilo 0.5.0 or later. To "
+            "switch now, run `spiloctl edit-config -s synchronous_mode_strict=true`.");
+  if (auto fix = strict_without_spare(view); !fix.empty())
+    out.add(check::synchronous_strict,
+            "Fewer than three members that can be elected are running.",
+            std::move(fix));
 }
 
 std::optional<SilenceObstacle> obstacle_in_cluster(const ClusterView& view) {
@@ -87,14 +110,8 @@ std::optional<SilenceObstacle> obstacle_in_cluster(const ClusterView& view) {
   return {};
 }
 
-// Once its key has expired, only its slot tells of a lost member.
 void note_absent_members(doctor::Findings& out, const ClusterView& view) {
-  auto absent = view.status.retain_slots;
-  for (const auto* group : {&view.members, &view.left})
-    for (const auto& member : *group) std::erase(absent, codec::slot_name(member.name));
-  for (const auto& member : view.left) absent.push_back(member.name.str());
-
-  for (const auto& name : absent) {
+  for (const auto& name : absent_members(view)) {
     out.member = name;
     out.skip(
         check::member, "The member is absent.", "Start its agent, unless you have removed it.");

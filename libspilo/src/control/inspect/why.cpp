@@ -5,6 +5,7 @@
 
 #include "control/base/member_word.hpp"
 #include "control/inspect/phase_watch.hpp"
+#include "model/replication_defaults.hpp"
 
 namespace spilo::control {
 
@@ -53,6 +54,18 @@ std::string missing_fence(const ClusterView& view) {
       "fast_failover is off, so a failover waits for the lease. These members run Patroni or an "
       "older libspilo, and can't fence: {}",
       fmt::join(older, ", "));
+}
+
+std::string strict_without_spare(const ClusterView& view) {
+  const auto& config = view.config;
+  if (!config || !config->synchronous_mode || !config->strict_by_default) return {};
+  const auto electable = std::ranges::count_if(
+      view.members, [](const Member& member) { return !member.tags.nofailover; });
+  if (electable >= 3 || config->standby_cluster) return {};
+  return fmt::format(
+      "Strict mode is on because the cluster has had three members, so commits wait whenever no "
+      "standby streams. If you have removed a member for good, run `{}`.",
+      end_of_strict_mode);
 }
 
 }  // namespace spilo::control

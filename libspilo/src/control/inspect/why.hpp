@@ -22,4 +22,8 @@ std::string state_of_failback(Cluster& cluster, const ClusterView& view);
 // Returns a sentence if members keep `fast_failover` from working. Only a read of the store shows this.
 std::string missing_fence(const ClusterView& view);
 
+// Returns a sentence if the leader has switched strict mode on, and fewer than three members that
+// can be elected are left. It names the command that ends strict mode.
+std::string strict_without_spare(const ClusterView& view);
+
 }  // namespace spilo::control

@@ -77,13 +77,15 @@ void keep_config(Plan& plan) {
   const bool demoted =
       site::streams_from_outside(plan) && cluster.term.follows_outside && !cluster.term.own_history;
   const bool discarded = demoted && section != nullptr && section->find("discard") != nullptr;
-  if (stored && !(editable && (untold || discarded))) return;
+  if (stored && !editable) return;
   if (discarded) section->erase("discard");
   if (untold) document.set("failsafe_mode", true);
   // If this node knows synchronous mode only from `sync`, its document would switch the mode off.
-  const auto own = parse_dynamic_config(document);
-  if (!stored && plan.synchronous && own && !own->synchronous_mode)
+  const auto own = stored ? std::nullopt : parse_dynamic_config(document);
+  if (plan.synchronous && own && !own->synchronous_mode)
     document.set("synchronous_mode", plan.config.quorum_mode ? "quorum" : "on");
+  sync::add_defaults(plan, document);
+  if (stored && document == cluster.config->document) return;
   write(plan, InFlight::config, keys::config, json::dump(document), cluster.config_version);
 }
 

@@ -122,6 +122,7 @@ Member member_of(const Situation& s) {
   me.tags = s.id.tags;
   me.zone = s.id.zone;
   me.can_upgrade = s.id.can_upgrade;
+  me.sets_defaults = s.id.sets_defaults;
   me.state = state_of(s);
   me.role = role_of(s);
   const bool leaving = s.f.stop_requested && !s.f.task && !s.lock_mine;

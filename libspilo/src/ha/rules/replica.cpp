@@ -1,6 +1,7 @@
 // Rules for a replica while another node holds the lock, and for the leader of a standby cluster.
 #include <array>
 
+#include "model/replication_defaults.hpp"
 #include "rules/rules.hpp"
 
 namespace spilo::ha {
@@ -243,7 +244,7 @@ bool follow_again(Plan& plan, const Upstream& upstream) {
 bool has_other_standby(const Situation& s) {
   return std::ranges::any_of(other_members(s), [&](const Member* member) {
     const auto* source = server::source_of(*s.cluster, member->name, member->tags);
-    return member->replication_state == "streaming" && !member->tags.nosync &&
+    return member->replication_state == "streaming" && may_be_synchronous(member->tags, s.config) &&
            (source == nullptr || source == s.leader_member());
   });
 }

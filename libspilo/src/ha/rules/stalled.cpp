@@ -1,4 +1,5 @@
 // Rules for a leader whose server hangs or does not finish its start.
+#include "model/replication_defaults.hpp"
 #include "rules/rules.hpp"
 
 namespace spilo::ha {
@@ -85,7 +86,8 @@ bool candidate_reaches_store(const Situation& s, const PeerStatus& candidate) {
 
 Duration recovery_limit(const Situation& s) {
   const auto standbys = std::ranges::count_if(s.cluster->members, [&](const Member& member) {
-    return member.name != s.id.node && has_running_server(&member) && !member.tags.nosync;
+    return member.name != s.id.node && has_running_server(&member) &&
+           may_be_synchronous(member.tags, s.config);
   });
   // The commits of the only standby would wait for this server: for its crash recovery, and then
   // for its rewind. So an early failover would make the outage longer.

@@ -1,4 +1,5 @@
 // Chooses the standbys that commits are to wait for.
+#include "model/replication_defaults.hpp"
 #include "model/zones.hpp"
 #include "sync/sync.hpp"
 
@@ -6,7 +7,7 @@ namespace spilo::ha::sync {
 namespace {
 
 bool is_admitted(const Situation& s, const Member& member) {
-  return !member.tags.nosync && ZoneRule(s.config, s.id.zone).admits(member);
+  return may_be_synchronous(member.tags, s.config) && ZoneRule(s.config, s.id.zone).admits(member);
 }
 
 // Whether commits on this node can wait for `member` if it streams from here.

@@ -15,6 +15,10 @@ struct Standby {
   const WalSender* sender;  // none: the server refuses our login
 };
 
+// ---- defaults.cpp
+// Adds the defaults that are due to `document`, the configuration that this leader would write.
+void add_defaults(const Situation& s, json::Value& document);
+
 // ---- observed.cpp
 // The next observation sets `sync_floor`.
 void note_names(Update& u, bool done);

@@ -71,7 +71,7 @@ awaitable<void> Interlude::keep_member_key() {
     me.state = upgrade::member_state;
     me.role = context_.board.get()->role;
     me.home = context_.host->home();
-    me.can_fence = me.can_upgrade = true;
+    me.can_fence = me.can_upgrade = me.sets_defaults = true;
     const auto deadline = clock.now() + timing().retry_timeout;
     (void)co_await context_.store.publish_member(identity.node, codec::dump_member(me), deadline);
     (void)co_await context_.until(has, clock.now() + 500ms);

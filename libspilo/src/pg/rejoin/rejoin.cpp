@@ -381,6 +381,7 @@ RejoinDecision decide_diverged(const RejoinFacts& facts, const Parting& parting)
     decision = limited ? RejoinDecision{RejoinStep::full_copy, reason} : copy(facts, reason);
   }
   decision.parted = parted;
+  decision.diverged = true;
   // Recover a crashed server before pg_rewind. pg_rewind can recover it too, but not in a dry run,
   // and not if the server was a standby.
   if (decision.step == RejoinStep::rewind && !facts.local.clean())

@@ -127,6 +127,7 @@ struct RejoinDecision {
   bool may_copy = false;
   // Where our own WAL stopped to be that of the cluster. Empty: this is not known, or all of it is.
   std::optional<Divergence> parted = std::nullopt;
+  bool diverged = false;  // the WAL after `parted` has changes that the upstream lacks
 };
 
 std::optional<Divergence> find_divergence(TimelineId local,

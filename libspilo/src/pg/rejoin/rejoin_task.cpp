@@ -6,6 +6,7 @@
 
 #include "base/warn_of.hpp"
 #include "impl.hpp"
+#include "rejoin/diverged_wal.hpp"
 #include "rejoin/stream_advice.hpp"
 #include "wal/log_end.hpp"
 
@@ -78,6 +79,15 @@ bool must_compare_first(const ha::Task& task,
   // The stream would overwrite the last WAL segment of data from before a loss of the store.
   const bool before_loss = facts.from_before_loss && facts.was_member && !facts.losses.empty();
   return (has_silent_member(task, facts) && (synchronous_mode || before_loss)) || promotes;
+}
+
+// Whether the repair removes WAL that can have acknowledged commits, without an operator's request.
+// giving_way.cpp protects the commits that an external server lacks.
+bool may_destroy_commits(const ha::Task& task,
+                         const RejoinDecision& decision,
+                         const DynamicConfig& config) {
+  if (config.synchronous_mode || config.standby_cluster || task.force) return false;
+  return decision.diverged && !task.upstream.remote;
 }
 
 }  // namespace
@@ -325,6 +335,19 @@ Async<void> PgController::Impl::repair(ha::Task task,
   if (archived.has_error())
     log.warning("some WAL of this server's time as the primary may be missing in the archive: {}",
                 archived.error().text());
+  if (may_destroy_commits(task, decision, dynamic) && !data.mixed_files()) {
+    const auto kept = co_await keep_diverged_wal(clock, places, *decision.parted);
+    if (kept.has_error())
+      co_return kept.error().in(
+          "rejoin: can't keep the WAL that the leader lacks. Free some space, or discard this WAL "
+          "with `spiloctl reinit`");
+    log.warning(
+        "{} lacks this server's WAL from {} on, which may have acknowledged commits. It is "
+        "kept in {} until you delete it",
+        task.upstream.name.str(),
+        to_text(decision.parted->at),
+        *kept);
+  }
   if (decision.step == RejoinStep::rewind) {
     bool needs_copy = false;
     if (const auto kept = tls_files.keep(); kept.has_error()) co_return kept.error();

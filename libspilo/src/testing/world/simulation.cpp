@@ -246,6 +246,7 @@ ha::Identity Simulation::identity(std::size_t host) const {
   if (host < options_.failover_priority.size())
     id.tags.failover_priority = options_.failover_priority[host];
   if (host < options_.zones.size()) id.zone = options_.zones[host];
+  id.sets_defaults = host < options_.sets_defaults.size() && options_.sets_defaults[host];
   if (hosts_[host]->tags) id.tags = *hosts_[host]->tags;
   // If the node has kept a copy of the cluster's configuration, use this copy and not the first
   // configuration. A real node does the same when it starts again.
@@ -258,7 +259,8 @@ ha::Identity Simulation::identity(std::size_t host) const {
   id.bootstrap_dcs.set("loop_wait", whole_seconds(options_.timing.loop_wait));
   id.bootstrap_dcs.set("retry_timeout", whole_seconds(options_.timing.retry_timeout));
   id.bootstrap_dcs.set("maximum_lag_on_failover", options_.maximum_lag_on_failover);
-  id.bootstrap_dcs.set("primary_start_timeout", whole_seconds(options_.primary_start_timeout));
+  if (options_.sets_defaults.empty())
+    id.bootstrap_dcs.set("primary_start_timeout", whole_seconds(options_.primary_start_timeout));
   id.bootstrap_dcs.set("failsafe_mode", options_.failsafe);
   id.bootstrap_dcs.set("check_timeline", options_.check_timeline);
   if (!options_.synchronous_mode.empty()) {

@@ -60,6 +60,9 @@ class Simulation {
     bool stand_in = false;
     std::vector<std::string> zones = {};      // by node; none if there is no entry
     std::string synchronous_cross_site = {};  // empty: not set
+    // By node: whether its agent sets the replication defaults. With any entry, the first
+    // configuration has no primary_start_timeout. See also update_agent().
+    std::vector<bool> sets_defaults = {};
   };
 
   explicit Simulation(Options options);
@@ -99,6 +102,8 @@ class Simulation {
   bool agent_stops() const;  // an agent was told to stop, and has not ended yet
   void start_agent(std::size_t host);
   void start_all();
+  // From its next start on, the agent sets the replication defaults.
+  void update_agent(std::size_t host) { options_.sets_defaults.at(host) = true; }
   void crash_agent(std::size_t host);  // kill -9; server and guard keep running
   void stop_agent(std::size_t host);   // in order, as after SIGTERM; the agent ends by itself
   void freeze_agent(std::size_t host, Duration how_long) { world_.pause(node(host), how_long); }
