@@ -153,10 +153,9 @@ store_stop() { # kills the store's server, as in a crash
 
 # ---- nodes --------------------------------------------------------------------------------------
 
-replication_lines() {
-  [ -n "$REPLICATION_SETTINGS" ] || return 0
-  echo "    <<: {$REPLICATION_SETTINGS}"
-  echo "    primary_start_timeout: ${PRIMARY_START_TIMEOUT:-0}"
+replication_line() {
+  [ -z "$REPLICATION_SETTINGS" ] ||
+    echo "    <<: {$REPLICATION_SETTINGS, primary_start_timeout: ${PRIMARY_START_TIMEOUT:-0}}"
 }
 node_config() {
   local node=$1 host
@@ -173,7 +172,7 @@ bootstrap:
     ttl: $TTL
     loop_wait: $LOOP_WAIT
     retry_timeout: $RETRY_TIMEOUT
-$(replication_lines)
+$(replication_line)
     postgresql:
       use_pg_rewind: true
       parameters: {max_connections: 50}
