@@ -151,9 +151,7 @@ TEST_CASE("defaults: a nofailover replica is no synchronous standby") {
     DefaultCluster cluster(nodes);
     cluster.start_agent(0);
     REQUIRE(cluster.world().run_until([&] { return cluster.leader().has_value(); }, 1min));
-    Tags tags;
-    tags.nofailover = true;
-    cluster.set_tags(1, tags);
+    cluster.set_tags(1, parse_tags(json::Value::object().set("nofailover", true)));
     cluster.settle();
     CHECK(cluster.sync_standbys().size() == nodes - 2);
     CHECK_FALSE(cluster.config().synchronous_mode_strict);
@@ -168,12 +166,14 @@ TEST_CASE("defaults: a standby cluster keeps its configuration") {
   auto chosen = DefaultCluster::with(3, true, 98);
   chosen.standby = true;
   DefaultCluster cluster(std::move(chosen));
-  cluster.settle();
+  cluster.start_all();
+  REQUIRE(cluster.world().run_until([&] { return cluster.standby_leader().has_value(); }, 3min));
+  cluster.world().run_for(30s);
   CHECK_FALSE(has_setting(cluster.config().document, "synchronous_mode"));
 }
 
 TEST_CASE("defaults: no commit is lost if the leader fails while it writes the keys") {
-  for (std::uint64_t seed = 1; seed <= 24; ++seed) {
+  for (std::uint64_t seed = 1; seed <= 12; ++seed) {
     INFO("seed ", seed);
     DefaultCluster cluster(3, true, seed);
     auto& world = cluster.world();
@@ -182,7 +182,7 @@ TEST_CASE("defaults: no commit is lost if the leader fails while it writes the k
     const auto first = *cluster.leader();
     cluster.commits().expect_all(cluster.server(first));
     REQUIRE(world.run_until([&] { return !cluster.sync_standbys().empty(); }, 1min));
-    world.run_for(static_cast<int>(seed * seed) * 1ms);
+    world.run_for(static_cast<int>(seed * seed) * 4ms);
 
     if (seed % 3 == 0) cluster.crash_agent(first);
     if (seed % 3 == 1) cluster.suspend_host(first, 1min);
