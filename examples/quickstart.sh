@@ -44,7 +44,7 @@ if [ -z "$build" ]; then
   echo "built into $build/bin"
 fi
 
-random_password() { od -An -N16 -tx1 /dev/urandom | tr -d ' \n'; }
+random_password() { echo "pw$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')"; } # the letters keep it a text in YAML
 SUPERUSER_PASSWORD=$(random_password) REPLICATION_PASSWORD=$(random_password) REPLICATION_SETTINGS=
 source examples/cluster.sh
 WORK=$(mktemp -d /tmp/spilo-quickstart-XXXXXX)
