@@ -24,6 +24,8 @@ FOLDERS = [
     "rules",
     "",
 ]
+# The machine's interface, which each folder may use.
+INTERFACE = {f"{name}.hpp" for name in "effect event facts machine outcome task times".split()}
 LONGEST_FUNCTION = 80
 LONG_CONDITION = 5  # terms
 MOST_LONG_CONDITIONS = 20
@@ -90,9 +92,9 @@ def upward_uses(sources: Sources) -> Iterator[str]:
     """The files are compiled as one unit, where a call needs no include. So check both."""
     lowest: dict[str, int] = {}
     for file, code in sources.items():
-        for name in re.findall(
-            r"^[A-Za-z][^;{}(]*?(\w+)\(", code if file.endswith(".hpp") else "", re.MULTILINE
-        ):
+        if not file.endswith(".hpp") or file in INTERFACE:
+            continue
+        for name in re.findall(r"^[A-Za-z][^;{}(]*?(\w+)\(", code, re.MULTILINE):
             lowest[name] = min(lowest.get(name, len(FOLDERS)), FOLDERS.index(folder_of(file)))
     for file, code in sources.items():
         own = FOLDERS.index(folder_of(file))

@@ -13,8 +13,8 @@
 // met:
 //   1.  A task that makes PostgreSQL writable (promote, start as a primary, bootstrap) needs the
 //       lock, a lease that lasts longer than a hard stop takes, and a guard that is ready. For
-//       bootstrap, the claim on the key `initialize` takes the place of the lock. For the start of a
-//       crashed primary, failsafe promises can take the place of the lease.
+//       bootstrap, the claim on the key `initialize` takes the place of the lock. For the start of
+//       a crashed primary, failsafe promises can take the place of the lease.
 //   2.  ReleaseLock needs an observation that PostgreSQL is down or not writable.
 //   3.  StartTask needs the end of the previous task, which the event TaskDone reports. The lease
 //       is renewed while a task runs.

@@ -61,8 +61,8 @@ struct PostgresObserved {
   NodeView view;
 };
 struct LastPrimaryAnswered {
-  // The `refusal` of a server that has not answered in time. The kernel accepts connections even for
-  // frozen processes, so this result does not show that the server works.
+  // The `refusal` of a server that has not answered in time. The kernel accepts connections even
+  // for frozen processes, so this result does not show that the server works.
   static constexpr const char* frozen = "it accepts connections, but says nothing";
   // The value of `instead` if no server listens at the address.
   static constexpr const char* refused = "its address refuses the connection";

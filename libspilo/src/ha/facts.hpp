@@ -193,7 +193,8 @@ struct StoreFacts {
   // End of the last write that was based on a read of the store, whether the write was successful
   // or not. The next such write needs a read that began later.
   TimePoint write_ended_at{};
-  // The kinds of writes whose latest attempt has failed. A conflict with another node is no failure.
+  // The kinds of writes whose latest attempt has failed. A conflict with another node is no
+  // failure.
   std::map<InFlight, FailedWrites> failed_writes;
   // Why the store has not granted the free lock, although we have asked for it. Empty: it has not
   // refused, or another node was granted the lock since.
@@ -293,7 +294,8 @@ struct OutsideFacts {
   // answered that it does not lead, or did not answer.
   bool outside_leads = false;
   TimePoint outside_starts_since{};  // since when it answers that it is starting; zero: it does not
-  // Since when it answers that it is a standby. Zero: its last answer was another one, or is missing.
+  // Since when it answers that it is a standby. Zero: its last answer was another one, or is
+  // missing.
   TimePoint outside_stands_since{};
   bool operator==(const OutsideFacts&) const = default;
 };
@@ -392,8 +394,8 @@ struct LockMemory {
   std::map<NodeName, ServerOfPause> servers_of_pause;  // kept until a node leads after the pause
   // When a member last reported a failsafe promise.
   TimePoint promise_reported_at{};
-  // The highest position in the last leader's requests for a failsafe promise, or in a key `status` that
-  // the store has lost since. Zero: `status` is newer.
+  // The highest position in the last leader's requests for a failsafe promise, or in a key `status`
+  // that the store has lost since. Zero: `status` is newer.
   Lsn optime_heard{};
   std::uint64_t optime_heard_in = 0;  // the grant under which the leader sent that position
   // The address in the leader's last request for a promise, and the version of `term` then.
@@ -402,8 +404,8 @@ struct LockMemory {
   dcs::Version address_heard_in;
   // The version of `term` when this leader last sent another address than the one in `term`.
   std::optional<dcs::Version> address_told_in;
-  // When this standby leader, which is to be promoted, first gave the lock away because a member has
-  // much more WAL. TimePoint::max(): it still holds the lock.
+  // When this standby leader, which is to be promoted, first gave the lock away because a member
+  // has much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};
   NodeName last_leader;  // the last other holder of the lock; empty: this node has held it since
   // True if our server was writable while we held the lock or the promises of all members. It
@@ -422,8 +424,8 @@ struct LockMemory {
   TimePoint promote_failed_at{};
   std::optional<Handover> handover;
   bool pause_told = false;  // `status` has named this node as a paused primary in the present pause
-  // This node may have begun to remove its name from `status.paused`. That write can reach the store
-  // late, so a read that still shows the name proves nothing.
+  // This node may have begun to remove its name from `status.paused`. That write can reach the
+  // store late, so a read that still shows the name proves nothing.
   bool pause_withdrawn = false;
 
   bool operator==(const LockMemory&) const = default;
@@ -436,8 +438,8 @@ struct FailsafeMemory {
   TimePoint failsafe_since{};     // when they were asked first, since all of them had promised
   Duration failsafe_asked_ttl{};  // the ttl in these questions
   TimePoint failsafe_until{};  // until then all listed members have promised not to take the lock
-  // True if this leader has ended its server without the store, so that another member can lead. The leader then lets the
-  // promises expire, because it can't release the lock.
+  // True if this leader has ended its server without the store, so that another member can lead.
+  // The leader then lets the promises expire, because it can't release the lock.
   bool promises_given_up = false;
   // Until then a Patroni node that got our last question does not take the lock, even if we have
   // released it. libspilo's nodes take a lock that was released.
@@ -525,8 +527,9 @@ struct SyncMemory {
   Lsn sync_floor{};
   bool sync_floor_due = true;    // the next observation sets sync_floor
   TimePoint sync_floor_after{};  // the observation that sets sync_floor must begin after this time
-  // The highest position that a synchronous standby has confirmed before this server had written it.
-  // PostgreSQL keeps this position until its restart. No commit before it waits for any standby.
+  // The highest position that a synchronous standby has confirmed before this server had written
+  // it. PostgreSQL keeps this position until its restart. No commit before it waits for any
+  // standby.
   Lsn confirmed_ahead{};
   // For each member, the copy of the data (Member::home) that is known to have reached sync_floor.
   // The name of the member is not enough: its data might have been replaced, while a WAL sender for
@@ -671,13 +674,14 @@ struct LockDoubtMemory {
 // What this node remembers about its cluster, in case the store loses all data.
 struct StoreLossMemory {
   std::optional<OwnHistory> own_history;
-  // True if this node had read newer data from the store than a restore has left there. A leader that
-  // did not know this may lack commits of this server. So their histories are compared first.
+  // True if this node had read newer data from the store than a restore has left there. A leader
+  // that did not know this may lack commits of this server. So their histories are compared first.
   bool store_went_back = false;
-  // True if this node has led, has streamed from the leader or was copied while a node led, since its
-  // data directory was empty.
+  // True if this node has led, has streamed from the leader or was copied while a node led, since
+  // its data directory was empty.
   bool shared_history = false;
-  // True if this run of the agent has seen a primary's data here, even if they now run as a replica.
+  // True if this run of the agent has seen a primary's data here, even if they now run as a
+  // replica.
   bool had_primary_data = false;
   ClusterMemory remembered;                    // what the data directory should store
   std::map<NodeName, TimePoint> members_seen;  // when each member in `remembered` was last seen
@@ -728,8 +732,8 @@ struct Memory : LockMemory,
   // First step of this agent. If its lease has expired since, the time when the store granted the
   // next one.
   TimePoint started_at{};
-  // True if started_at is the time of such a grant, and this agent has read no leader key since, except
-  // its own old one.
+  // True if started_at is the time of such a grant, and this agent has read no leader key since,
+  // except its own old one.
   bool was_cut_off = false;
   TaskId last_task_id{};
   Suspicion suspicion{};

@@ -26,8 +26,8 @@ struct Decision {
   std::string summary;
   // Whether `outcome` is Outcome::needs_operator.
   bool needs_operator = false;
-  // Some rules apply for a long time, and come to several conclusions meanwhile. For these rules this
-  // is `summary` without its values. It is empty while such a rule only repeats its questions.
+  // Some rules apply for a long time, and come to several conclusions meanwhile. For these rules
+  // this is `summary` without its values. It is empty while such a rule only repeats its questions.
   std::string_view conclusion;
   // True while the node waits briefly for a member to repeat its last answer. The log omits such a
   // decision.
@@ -105,8 +105,8 @@ struct NameInUse {
 NameInUse name_in_use(const Identity& identity,
                       const ClusterView& cluster,
                       const std::string& home);
-// Whether this answer to `GET /patroni` comes from an agent with the name `name`. With a `scope`, the
-// answer must show that the agent belongs to this cluster.
+// Whether this answer to `GET /patroni` comes from an agent with the name `name`. With a `scope`,
+// the answer must show that the agent belongs to this cluster.
 bool is_agent_named(const NodeName& name, std::string_view body, const Scope& scope = {});
 // The timing that applies now (ttl, loop_wait and so on): from the cluster's configuration in the
 // store or, without one, from this node's own.

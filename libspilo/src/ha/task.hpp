@@ -88,7 +88,8 @@ struct Task {
   // For rejoin: an operator has requested `reinitialize`. Make a full copy at once, and keep the
   // old data directory until the server streams with the new one.
   bool force = false;
-  // For a `reinit` without `--force`: the task fails if the external server lacks WAL of this server.
+  // For a `reinit` without `--force`: the task fails if the external server lacks WAL of this
+  // server.
   bool keeps_wal = false;
   // For clone and rejoin: stream from `upstream` afterwards. For start: false if the server never
   // streams, and gets all its WAL from the archive.
@@ -122,8 +123,8 @@ struct Task {
   // For rejoin: true if no member other than this node and `upstream` has a streaming copy of the
   // data. Then this node's old data must stay usable until its new copy is complete.
   bool only_copy = false;
-  // For tasks that start a replica: the newest timeline of the cluster according to the store. Zero:
-  // unknown.
+  // For tasks that start a replica: the newest timeline of the cluster according to the store.
+  // Zero: unknown.
   TimelineId newest_timeline{};
   // For promote: a synchronous standby or a logical reader may have more WAL than this server.
   bool others_may_be_ahead = false;
@@ -132,8 +133,8 @@ struct Task {
   // For start: archive the shutdown checkpoint first. The store has recorded the demotion, so this
   // server never continues its timeline as a primary.
   bool hands_over_by_archive = false;
-  // For start: write no WAL, because the data may be older than those of other members. A longer log
-  // would hide this.
+  // For start: write no WAL, because the data may be older than those of other members. A longer
+  // log would hide this.
   bool keeps_log_end = false;
   // For rejoin: the newest timeline that the store allows for the present leader. Zero: unknown.
   TimelineId granted_timeline{};
@@ -144,7 +145,8 @@ struct Task {
   bool removes_target = false;
   // For rejoin in a standby cluster: a replica is not rewound to an older timeline of its upstream.
   bool keeps_newer_timeline = false;
-  // For clone: the data directory was empty at the decision. The task fails if data have come since.
+  // For clone: the data directory was empty at the decision. The task fails if data have come
+  // since.
   bool expects_empty = false;
   // For follow without an upstream, and only if NodeView::can_fence is set: the number of the grant
   // against which this standby fences itself. After a success, NodeView::fenced_in has this number
@@ -152,8 +154,8 @@ struct Task {
   // Zero: no fence.
   std::uint64_t fences = 0;
   HoldMode hold = HoldMode::none;  // for stop and restart
-  // For follow with `fences`: first stream from `upstream`, a standby, up to this position. Zero: no
-  // WAL is fetched.
+  // For follow with `fences`: first stream from `upstream`, a standby, up to this position. Zero:
+  // no WAL is fetched.
   Lsn fetches_until{};
   bool operator==(const Task&) const = default;
 };

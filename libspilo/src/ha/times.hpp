@@ -141,13 +141,14 @@ constexpr Duration receive_rest(Duration loop_wait) noexcept {
 constexpr Duration absent_rival(Duration ttl) noexcept {
   return ttl * 2;
 }
-// If the last leader's server has answered and then falls silent, it might be recovering from a crash,
-// and accept writes again soon. So it still counts as a primary for this time after its last answer.
+// If the last leader's server has answered and then falls silent, it might be recovering from a
+// crash, and accept writes again soon. So it still counts as a primary for this time after its last
+// answer.
 inline constexpr Duration silent_primary = minutes(1);
 // For how long an answer of the external server is used.
 inline constexpr Duration answer_of_outside = seconds(10);
-// How long a demotion of this cluster may still hand over to a standby at the other site. The command
-// demote-cluster waits for longer, so it can report that the demotion was refused.
+// How long a demotion of this cluster may still hand over to a standby at the other site. The
+// command demote-cluster waits for longer, so it can report that the demotion was refused.
 inline constexpr Duration hand_over_outside = minutes(1);
 // How long a problem must last before the leader reacts. Many problems end by themselves, such as a
 // standby that confirms no commits, or a full disk.

@@ -314,8 +314,7 @@ awaitable<bool> Node::Impl::agent_answers(std::string api_url, bool old) {
     co_return false;
   }
   const auto scope = old ? config.node->identity.scope : Scope();
-  if (!ha::is_agent_named(config.node->identity.node, answer->body(), scope))
-    co_return false;
+  if (!ha::is_agent_named(config.node->identity.node, answer->body(), scope)) co_return false;
   logger.log(LogLevel::critical,
              "Can't start; there is already a node named '{}' running: {} answers with status "
              "{}; give this node another name",

@@ -16,7 +16,7 @@ prints() {
   (become "${@:2}") >"$WORK/printed" 2>&1 </dev/null &
   pid=$!
   soon grep -q -- "$1" "$WORK/printed" || { found=1 && cat "$WORK/printed"; }
-  kill "$pid" && wait "$pid" && return $found
+  kill "$pid" && wait "$pid" && return "$found"
 }
 
 check "the programs of embedding.md" "$here/../front/check.sh" "$built" "$built/members"
