@@ -57,4 +57,5 @@ need "n1 is fenced" soon test -e "$WORK/n1/data/spilo.fence"
 need "the agent's files" cp "$WORK/n1/data"/{spilo.cluster.json,spilo.fence,spilo.accepted.json,patroni.dynamic.json} "$out/data"
 
 "$here/record_files.sh" "$@" || exit
+"$here/record_backups.sh" "$@" || exit
 find "$out" -type f -exec chmod 644 {} +

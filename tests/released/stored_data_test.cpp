@@ -53,12 +53,13 @@ struct StoredData {
   SystemClock clock{io.get_executor()};
 };
 
-// A later version may add fields to an object.
+// A later version may add fields to an object, and omit an empty list.
 bool has_all_of(const json::Value& now, const json::Value& released) {
   if (!released.is_object()) return now == released;
   return std::ranges::all_of(*released.as_object(), [&](const auto& field) {
     const auto& [name, value] = field;
-    return now.find(name) != nullptr && has_all_of(*now.find(name), value);
+    if (now.find(name) == nullptr) return json::dump(value) == "[]";
+    return has_all_of(*now.find(name), value);
   });
 }
 
