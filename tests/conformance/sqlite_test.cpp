@@ -168,6 +168,27 @@ TEST_CASE("sqlite: a foreign database is not changed") {
   CHECK(!std::filesystem::exists(folder / "foreign.db-wal"));
 }
 
+TEST_CASE("sqlite: a new store is private, and a session shuts others out of an old one") {
+  using std::filesystem::perms;
+  TempDir folder;
+  SqliteSubject subject(folder);
+  auto& store = subject.client(Scope("demo"));
+  const auto files = {subject.file(), subject.file() + "-wal", subject.file() + "-shm"};
+  const auto all_have = [&](int mode) {
+    return std::ranges::all_of(files, [&](const std::string& file) {
+      return std::filesystem::status(file).permissions() == perms(mode);
+    });
+  };
+  REQUIRE(put(subject, store, "config").has_value());
+  CHECK(all_have(0600));
+
+  for (const auto& file : files) std::filesystem::permissions(file, perms(0664));
+  REQUIRE(read(subject, subject.client(Scope("demo"))).has_value());
+  CHECK(all_have(0664));
+  REQUIRE(renew(subject, store).has_value());
+  CHECK(all_have(0660));
+}
+
 TEST_CASE("sqlite: a ttl beyond the limits is refused, and the error has the limits") {
   TempDir folder;
   SqliteSubject subject(folder);

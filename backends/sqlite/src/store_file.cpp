@@ -349,7 +349,23 @@ void StoreFile::close_and_keep_log() {
   tables_.reset();
 }
 
+// The cluster's configuration can contain secrets. Access of the file's group is its owner's choice.
+void StoreFile::shut_out_others() const {
+  for (const char* suffix : {"", "-wal", "-shm", "-wake"}) {
+    const auto path = file_ + suffix;
+    struct stat seen {};
+    if (::lstat(path.c_str(), &seen) != 0 || !S_ISREG(seen.st_mode)) continue;
+    if ((seen.st_mode & S_IRWXO) != 0 && ::chmod(path.c_str(), seen.st_mode & 0770) != 0)
+      log_.error("{0}: other users have access, and chmod fails: {1}. Run `chmod o= {0}` as root",
+                 path,
+                 std::strerror(errno));
+  }
+}
+
 std::optional<Error> StoreFile::connect() {
+  // SQLite would create the file with mode 0644. It gives its -wal and -shm files the mode of this
+  // one, and reports any problem. open() will not do: close() would drop this process's locks.
+  ::mknod(file_.c_str(), S_IFREG | 0600, 0);
   try {
     tables_ = std::make_unique<Tables>(file_);
     if (tables_->database.is_read_only())
@@ -603,6 +619,7 @@ Attempt<dcs::Lease> StoreFile::renew(const std::string& session, Duration ttl) {
           .integer(5, expires)
           .run();
       finish(write, false);
+      shut_out_others();  // not for each client: one that only reads changes nothing
       return Result<dcs::Lease>(std::move(lease));
     }
     tables_->extend_session->use()

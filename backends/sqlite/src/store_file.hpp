@@ -72,6 +72,7 @@ class StoreFile {
   std::optional<Error> open();
   std::optional<Error> connect();
   void close_and_keep_log();
+  void shut_out_others() const;
   std::optional<Error> refuse_shared() const;
   std::optional<Error> refuse_foreign();
   void create_tables();

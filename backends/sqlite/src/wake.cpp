@@ -85,7 +85,7 @@ Result<void> Wake::open(const std::string& file) {
   State& state = *state_;
   // If the path leads to another file now, other processes watch that file. Open it.
   if (state.file >= 0 && !leads_to(file, state.file)) state.close();
-  if (state.file < 0) state.file = ::open(file.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
+  if (state.file < 0) state.file = ::open(file.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
   if (state.file < 0) {
     const int failed = errno;
     return Error(
