@@ -118,9 +118,11 @@ TEST_CASE("a server starts even if PostgreSQL refuses a part of its configuratio
 
   SUBCASE("lines and parameters of the cluster") {
     configure(a,
-              R"({"pg_hba":["host all all 127.0.0.1/32 scram-sha-256","hots all all all trust"],
+              R"({"pg_hba":["host all all 127.0.0.1/32 scram-sha-256","hots all all all trust",
+                            "host all all all ldapbindpasswd=seKret"],
                   "parameters":{"work_mem":"lots","shared_preload_libraries":"missing"}})");
     CHECK(problem("postgresql.pg_hba, entry 2: invalid connection type \"hots\""));
+    CHECK(problem("entry 3: invalid authentication method."));
     CHECK(problem("postgresql.parameters.work_mem"));
     CHECK(problem("shared_preload_libraries has missing"));
     REQUIRE_OK(a.perform(ha::TaskKind::restart));

@@ -351,6 +351,8 @@ TEST_CASE("the server's log: the errors of the last start, wherever they are") {
   say("FATAL:  of the first start\n");
   say("LOG:  starting PostgreSQL\nFATAL:  no room\n");
   CHECK(log.words() == "FATAL:  no room");
+  say("LOG:  starting PostgreSQL\nFATAL:  recovery_end_command \"KEY=1 x\": command not found\n");
+  CHECK(log.words() == "FATAL:  recovery_end_command");
   // In another language, the refusals of clients must not hide the reason either.
   std::string german;
   for (int i = 0; i < 100; ++i) german += std::to_string(i) + " FATAL:  das System startet\n";

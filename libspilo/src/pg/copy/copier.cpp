@@ -97,9 +97,7 @@ Async<void> Copier::run(DirectoryMethod method,
                         Duration first) {
   const auto words = split_command_line(method.command);
   if (!words || words->empty())
-    co_return Error(
-        errc::invalid_argument,
-        fmt::format("{}.command: a quote is not closed: {}", method.name, method.command));
+    co_return Error(errc::invalid_argument, method.name + ".command: a quote is not closed");
   auto written = configuration_.write_passfile();
   if (written.has_error()) co_return written.error();
   Command command;

@@ -142,8 +142,7 @@ Async<void> NewCluster::run_post_bootstrap() {
   if (options_.post_bootstrap.empty()) co_return Result<void>{};
   const auto words = split_command_line(options_.post_bootstrap);
   if (!words || words->empty())
-    co_return Error(errc::invalid_argument,
-                    "bootstrap.post_bootstrap: a quote is not closed: " + options_.post_bootstrap);
+    co_return Error(errc::invalid_argument, "bootstrap.post_bootstrap: a quote is not closed");
   const auto file = postmaster_.live();
   if (!file) co_return Error(errc::unavailable, "PostgreSQL ended before post_bootstrap");
   const auto params = session_.params(*file, true);

@@ -41,6 +41,15 @@ bool is_telling(std::string_view line) {
           has(line, "could not") || (has(line, "HINT") && !has(line, "log output")));
 }
 
+// PostgreSQL quotes a command that has failed. The command can contain a secret, and each client of
+// the REST interface sees these lines.
+std::string_view without_command(std::string_view line) {
+  for (const std::string_view mark : {"_command \"", "_command\": \"", " command was: "})
+    if (const auto at = line.find(mark); at != line.npos)
+      return line.substr(0, at + mark.size() - 2);
+  return line;
+}
+
 // Returns the lines that give the reason for a failure: about 800 characters. Of a log in another
 // language than English, these are the last lines. A repeated message counts once, because a long
 // start refuses many clients.
@@ -53,7 +62,7 @@ std::string telling_lines(std::string_view text) {
     text.remove_prefix(std::min(line.size() + 1, text.size()));
     const auto message = line.substr(has(line, after_severity) ? line.find(after_severity) : 0);
     if (!line.empty() && (!english || is_telling(line)) && messages.insert(message).second)
-      lines.push_back(line);
+      lines.push_back(without_command(line));
   }
   if (!english) std::ranges::reverse(lines);
   std::string chosen;

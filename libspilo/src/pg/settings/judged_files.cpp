@@ -62,9 +62,17 @@ constexpr const char* hba_question =
 constexpr const char* ident_question =
     "SELECT line_number, error FROM pg_ident_file_mappings WHERE error IS NOT NULL";
 
-// Returns a text such as "entry 4: invalid connection type". It does not show the line itself,
-// which might contain a secret.
-std::string complaints_of(const Result<Rows>& answer, bool configured) {
+// PostgreSQL quotes the words that it refuses. A line with options, such as ldapbindpasswd=…, can
+// contain a secret, and each client of the REST interface sees the complaint.
+std::string_view without_secrets(std::string_view error, std::string_view file, int line) {
+  for (int skipped = 1; skipped < line; ++skipped) file.remove_prefix(file.find('\n') + 1);
+  if (file.substr(0, file.find('\n')).find('=') == file.npos) return error;
+  error = error.substr(0, error.find_first_of("\":"));
+  return error.substr(0, error.find_last_not_of(' ') + 1);
+}
+
+// Returns a text such as "entry 4: invalid connection type". It does not show the line itself.
+std::string complaints_of(const Result<Rows>& answer, std::string_view file, bool configured) {
   if (answer.has_error()) return answer.error().detail();
   std::string out;
   for (std::size_t row = 0; row < answer->all().size(); ++row) {
@@ -73,7 +81,7 @@ std::string complaints_of(const Result<Rows>& answer, bool configured) {
                        out.empty() ? "" : "; ",
                        configured ? "entry" : "line",
                        configured ? line - rendered_header_lines : line,
-                       answer->text(row, 1));
+                       without_secrets(answer->text(row, 1), file, line));
   }
   return out;
 }
@@ -225,7 +233,7 @@ std::optional<NewFile> Configuration::judge_rules(const std::string& what,
   const bool configured = !own_file && !lines.empty();
   const auto wanted = configured ? render_lines(lines) : text;
   const bool is_wanted = text == wanted;
-  const auto complaints = complaints_of(answer, configured && is_wanted);
+  const auto complaints = complaints_of(answer, text, configured && is_wanted);
   if (complaints.empty()) {
     // The file might have earlier lines, which the agent has put back because PostgreSQL refused
     // the configured ones. Then the refusal goes on, so do not report its end.

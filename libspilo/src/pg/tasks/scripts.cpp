@@ -17,8 +17,7 @@ Async<void> PgController::Impl::run_script(std::string name,
                                            bool within_lease) {
   const auto words = split_command_line(command_line);
   if (!words || words->empty())
-    co_return Error(errc::invalid_argument,
-                    fmt::format("{}: a quote is not closed: {}", name, command_line));
+    co_return Error(errc::invalid_argument, name + ": a quote is not closed");
 
   Command command;
   command.argv = *words;
