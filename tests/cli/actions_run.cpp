@@ -84,6 +84,18 @@ TEST_CASE("version shows which libspilo runs on a member") {
   CHECK_FALSE(has(world.ctl({"version", "demo", "n2", "n3"}).out, "different versions"));
 }
 
+TEST_CASE("a member that can verify signatures never gets the password") {
+  CliWorld world;
+  // An old agent answers in this way. So can any process that has taken the port.
+  StubApi api(answers(401, "not authenticated"), "WWW-Authenticate: Basic realm=\"Patroni\"");
+  world.put_cluster();
+  world.put_member("n1", api.url(), R"(,"sets_defaults":true)");
+  CHECK(world.ctl({"restart", "demo", "n1", "--force"}).code != 0);
+  REQUIRE_FALSE(api.requests().empty());
+  CHECK(has(api.requests().back().head, "Authorization: Spilo "));
+  for (const auto& request : api.requests()) CHECK_FALSE(has(request.head, "Basic"));
+}
+
 TEST_CASE("a refusal for lack of a client certificate names the settings for it") {
   CliWorld world;
   StubApi api(answers(403, "client certificate required"));

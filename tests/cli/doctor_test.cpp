@@ -7,22 +7,6 @@
 
 namespace spilo::control {
 
-TEST_CASE("doctor: secrets in the cluster's configuration") {
-  const auto is_found = [](const char* key, const char* value) {
-    ClusterView view;
-    view.config.emplace().document.set(key, json::Value::array().push(value));
-    return std::ranges::count(findings_of_keys(view), "config-secret", &doctor::Finding::code) == 1;
-  };
-  CHECK(is_found("command", "PGPASSWORD='x' psql"));
-  CHECK(is_found("command", "pgbackrest --repo1-cipher-pass=x"));
-  CHECK(is_found("command", "curl -T %p ftp://backup:x@archive/%f"));
-  CHECK(is_found("pg_hba", "host all all samenet ldap ldapbindpasswd=x"));
-  CHECK(is_found("app.jwt_secret", "x"));
-  CHECK_FALSE(is_found("command", "PGPASSWORD=\"$(cat file)\" psql"));
-  CHECK_FALSE(is_found("command", "rsync %p rsync://backup@archive:873/%f"));
-  CHECK_FALSE(is_found("password_encryption", "scram-sha-256"));
-}
-
 TEST_CASE("doctor: why silence_timeout is not armed") {
   ClusterView view;
   view.config = parse_dynamic_config(

@@ -73,7 +73,6 @@ finds synchronous-mode
 finds unknown-setting '' colour
 finds alter-system n1 "max_connections, but the agent's value overrides"
 check "ALTER SYSTEM alone is no conflict" test "${FOUND/temp_buffers/}" = "$FOUND"
-finds config-secret '' archive_command
 finds synchronous-commit n1 'Bulk load.* IN DATABASE postgres'
 finds synchronous-commit n2 local
 for code in subscription unlisted-slot distribution-service guard-priority clock-slew system-tools store-members store-open store-tls \

@@ -1,6 +1,8 @@
 // Tests the REST API without sockets: routes, access control and request bodies.
 #include "rest/api.hpp"
 
+#include <unistd.h>
+
 #include "model/codec.hpp"
 #include "net/http_peers.hpp"
 #include "sim_fixture.hpp"
@@ -95,9 +97,10 @@ struct ApiFixture : test::SimFixture {
       head.header(name, value);
       whole.header(name, value);
     }
-    auto refused = run(api.admit(Request(std::move(head), peer, tls, certified)));
+    const auto owner = [this] { return user; };
+    auto refused = run(api.admit(Request(std::move(head), peer, tls, certified, owner)));
     if (refused.status() != 0) return refused;
-    return run(api.handle(Request(std::move(whole), peer, tls, certified)));
+    return run(api.handle(Request(std::move(whole), peer, tls, certified, owner)));
   }
 
   std::vector<ha::OperatorRequest> asked;
@@ -112,10 +115,20 @@ struct ApiFixture : test::SimFixture {
   bool names_work = true;
   std::string address = "192.0.2.7";  // of backup.example
   std::string peer = "127.0.0.1";
+  std::optional<uid_t> user = ::geteuid();  // of a client on this machine
   bool tls = false;
   bool certified = false;
   RestApi api;
 };
+
+const net::Login admin("admin", "secret");
+
+AccessOptions with_password() {
+  AccessOptions out;
+  out.user = "admin";
+  out.password = "secret";
+  return out;
+}
 
 }  // namespace
 
@@ -269,6 +282,147 @@ TEST_CASE("rest api: without configuration only this machine may change somethin
     f.peer = here;
     CHECK(f.call("POST", "/restart").status() == 200);
   }
+}
+
+TEST_CASE("rest api: without configuration other users of this machine change nothing") {
+  ApiFixture f;
+  for (const auto user : {std::optional<uid_t>(::geteuid() + 1), std::optional<uid_t>()}) {
+    f.user = user;
+    for (const auto& route : routes())
+      if (route.caller == Caller::authorised)
+        CHECK(f.call(std::string(route.method), "/" + std::string(route.segment)).status() == 403);
+    CHECK(f.call("POST", "/failsafe", R"({"name":"n1"})").status() == 200);
+  }
+  CHECK(f.asked.empty());
+  f.user = 0;
+  CHECK(f.call("POST", "/restart").status() == 200);
+}
+
+TEST_CASE("rest api: a web page changes nothing, and reads no secret") {
+  ApiFixture f;
+  f.put("config", R"({"postgresql":{"pre_promote":"seKret"}})");
+  f.put("members/n3", R"({"api_url":"http://db3.example:8008/patroni"})");
+  f.publish([](PublicStatus&) {});
+  const auto sees = [&](const char* header, const char* value) {
+    return has(f.call("GET", "/config", "", {{header, value}}).body(), "seKret");
+  };
+  for (const char* host : {"localhost", "127.0.0.1:8008", "[::1]:8008", "DB3.example:8008"})
+    CHECK(sees("Host", host));
+  CHECK_FALSE(sees("Host", "page.example:8008"));
+  CHECK_FALSE(sees("Origin", "http://page.example"));
+  CHECK(f.call("GET", "/health", "", {{"Origin", "http://page.example"}}).status() == 200);
+
+  net::HttpHeaders headers{{"origin", "null"}};
+  for (const bool with_login : {false, true}) {
+    if (with_login) {
+      f.api.reload(with_password());
+      headers.emplace_back("Authorization", admin.basic());
+    }
+    for (const auto& route : routes()) {
+      if (route.caller == Caller::anybody) continue;
+      const auto path = "/" + std::string(route.segment);
+      CHECK(f.call(std::string(route.method), path, "{}", headers).status() == 403);
+    }
+  }
+  CHECK(f.asked.empty());
+}
+
+TEST_CASE("rest api: a client without a login sees only harmless settings") {
+  ApiFixture f(with_password());
+  const std::string reasons = R"({"app.key":{"old_value":"seKret","new_value":"seKret"},)"
+                              R"("shared_buffers":{"old_value":"16MB","new_value":"32MB"}})";
+  f.put("members/n3", R"({"pending_restart_reason":)" + reasons + "}");
+  f.put("config", R"({"ttl":10,"synchronous_mode":"quorum","slots":{"a":{"type":"physical"}},
+      "x-note":"seKret","tags":{"a":"seKret"},
+      "standby_cluster":{"host":"site-a","restore_command":"seKret"},
+      "postgresql":{"use_slots":true,"pg_hba":["seKret"],"callbacks":{"on_start":"seKret"},
+        "wal_g":{"command":"seKret"},"recovery_conf":{"restore_command":"seKret"},
+        "parameters_replica":{"Primary_Conninfo":"seKret"},
+        "parameters":{"work_mem":"7MB","wal_level":"logical","archive_command":"seKret",
+          "archive_comand":"seKret","app.pin":987654321}}})");
+  f.publish([&](PublicStatus& s) {
+    s.node->pending_restart = true;
+    s.node->pending_restart_reason = *json::parse(reasons);
+  });
+  for (const auto& route : routes())
+    if (route.method == "GET")
+      CHECK_FALSE(has(f.call("GET", "/" + std::string(route.segment)).body(), "seKret"));
+  for (const char* path : {"/replica", "/patroni", "/cluster"})
+    CHECK(has(f.call("GET", path).body(), R"("new_value": "32MB")"));
+
+  const auto shown = f.call("GET", "/config").body();
+  CHECK_FALSE(has(shown, "987654321"));
+  for (const char* part : {"quorum", "physical", "site-a", "7MB", "logical", R"(["<hidden>"])"})
+    CHECK(has(shown, part));
+
+  const net::HttpHeaders login{{"Authorization", admin.basic()}};
+  CHECK_FALSE(has(f.call("GET", "/config", "", login).body(), "<hidden>"));
+  for (const char* method : {"PUT", "PATCH"}) {
+    const auto refusal = f.call(method, "/config", shown, login);
+    CHECK(refusal.status() == 422);
+    CHECK(has(refusal.body(), "postgresql.parameters.archive_command"));
+    CHECK(has(refusal.body(), "postgresql.pg_hba"));
+  }
+}
+
+TEST_CASE("rest api: a signature is valid once, and only for its request") {
+  ApiFixture f(with_password());
+  int nonces = 0;
+  const auto now = [&] { return net::signature_time(f.world.clock(f.n1).wall_now()); };
+  const auto signed_at = [&](std::int64_t time, const net::Login& login = admin) {
+    const net::HttpRequest request("POST", "/restart", "{}");
+    return net::HttpHeaders{{"Authorization", login.sign(request, time, std::to_string(++nonces))}};
+  };
+  const auto status = [&](const net::HttpHeaders& headers) {
+    return f.call("POST", "/restart", "{}", headers).status();
+  };
+  CHECK(status(signed_at(now() - 1000)) == 401);  // perhaps used before this agent's start
+  const auto first = signed_at(now());
+  CHECK(status(first) == 200);
+  CHECK(status(first) == 401);
+  f.world.run_for(2min);
+  CHECK(status(first) == 401);
+
+  CHECK(status(signed_at(now(), net::Login("admin", "other"))) == 401);
+  CHECK(f.call("POST", "/reload", "{}", signed_at(now())).status() == 401);
+  CHECK(f.call("DELETE", "/restart", "{}", signed_at(now())).status() == 401);
+  CHECK(f.call("POST", "/restart", R"({"timeout":1})", signed_at(now())).status() == 400);
+  auto redirected = signed_at(now());
+  redirected.emplace_back(net::member_header, "n2");
+  CHECK(status(redirected) == 401);
+  for (const char* damaged : {"Spilo", "Spilo x a b c", "Spilo 99999999999999999999 a b c"})
+    CHECK(status({{"Authorization", damaged}}) == 401);
+  CHECK(f.asked.size() == 1);
+
+  const auto ahead = f.call("POST", "/restart", "{}", signed_at(now() + 3'600'000));
+  CHECK(ahead.status() == 401);
+  CHECK(status(signed_at(std::stoll(std::string(ahead.header(net::time_header))))) == 200);
+}
+
+TEST_CASE("rest api: a rolling update needs signatures only where the members know them") {
+  ApiFixture f(with_password());
+  const auto promise = [&](const char* peer) {
+    f.peer = peer;
+    return f.call("POST", "/failsafe", R"({"name":"n1"})").status();
+  };
+  const auto proof = [&](const char* name) {
+    return net::proof_for(*f.board.get()->cluster, NodeName(name));
+  };
+  const auto update = [&](const std::string& number) {
+    f.put("members/n" + number,
+          R"({"sets_defaults":true,"api_url":"http://10.0.0.)" + number + R"(:8008/patroni"})");
+    f.publish([](PublicStatus&) {});
+  };
+  update("2");
+  CHECK(promise("10.0.0.2") == 401);
+  CHECK(promise("10.0.0.1") == 200);  // the old leader may not have the new password
+  CHECK(f.call("POST", "/restart").status() == 401);
+  CHECK(proof("n1") == net::Proof::password);
+  CHECK(proof("n2") == net::Proof::signature);
+  CHECK(proof("absent") == net::Proof::password);
+  update("1");
+  CHECK(promise("10.0.0.1") == 401);
+  CHECK(proof("absent") == net::Proof::signature);
 }
 
 TEST_CASE("rest api: authentication") {
@@ -692,6 +846,20 @@ TEST_CASE("rest api over real sockets: HttpPeers asks a node whose store is down
         io, stranger.ask_failsafe(NodeName("n2"), url, R"({"name":"n1"})", clock.now() + 10s), 20s);
     CHECK(answer->accepted);
     net::HttpClient client(io.get_executor(), clock, net::HttpClientOptions());
+    for (const auto skew : {-1h, 1h}) {
+      const auto promise =
+          test::run(io,
+                    net::request_as(net::Login("replicator", "secret"),
+                                    net::Proof::signature,
+                                    client,
+                                    clock.wall_now() + skew,
+                                    net::Url("127.0.0.1", (*server)->port()),
+                                    net::HttpRequest("POST", "/failsafe", R"({"name":"n1"})"),
+                                    clock.now() + 10s),
+                    20s);
+      REQUIRE(promise.has_value());
+      CHECK(promise->body() == "Accepted");
+    }
     net::HttpRequest patch("PATCH", "/config", R"({"ttl":20})");
     patch.header("Authorization", net::basic_authorization("replicator", "secret"));
     const auto refused = test::run(

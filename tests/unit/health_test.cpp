@@ -340,7 +340,7 @@ TEST_CASE("status JSON: a primary, key by key") {
         R"("patroni": {"version": "4.1.4", "scope": "demo", "name": "n1"}, )"
         R"("spilo": {"version": ")" +
             version +
-            R"(", "can_hold": true, )"
+            R"(", "can_hold": true, "can_sign": true, )"
             R"("rule": "leading", "summary": "no action", "outcome": "routine", )"
             R"("logical_slots": [], )"
             R"("token": 42, "lease_ms": 5000}})");

@@ -72,7 +72,6 @@ inline constexpr Check postgres_tls{"postgres-tls", Level::advice};
 inline constexpr Check example_password{"example-password"};
 inline constexpr Check hba_trust{"hba-trust"};
 inline constexpr Check hba_superuser{"hba-superuser"};
-inline constexpr Check config_secret{"config-secret"};
 
 inline constexpr Check wal_archive{"wal-archive"};
 inline constexpr Check backup{"backup"};

@@ -12,6 +12,7 @@
 #include "hold_times.hpp"
 #include "model/codec.hpp"
 #include "model/dynamic_config.hpp"
+#include "model/hidden_value.hpp"
 #include "model/postgresql_keys.hpp"
 #include "model/postgresql_section.hpp"
 #include "model/setting_places.hpp"
@@ -363,6 +364,26 @@ int levels_of(const json::Value& value) {
   return value.is_array() || value.is_object() ? below + 1 : 0;
 }
 
+// A client may send back what GET /config has shown it without a login.
+void check_hidden(Checker& check, const std::string& path, const json::Value& value) {
+  const auto is_hidden = [](const json::Value& one) {
+    return one.is_string() && one.as_string()->find(hidden_value) != std::string::npos;
+  };
+  const auto* items = value.as_array();
+  if (is_hidden(value) || (items != nullptr && std::ranges::any_of(*items, is_hidden)))
+    return check.say(path,
+                     fmt::format("has {}, which stands for a value that the client may not see. "
+                                 "Read the configuration with a login, or leave this key out of a "
+                                 "patch",
+                                 hidden_value));
+
+  if (items != nullptr)
+    for (const auto& item : *items) check_hidden(check, path, item);
+  if (const auto* members = value.as_object())
+    for (const auto& [key, child] : *members)
+      check_hidden(check, path.empty() ? key : path + "." + key, child);
+}
+
 Checker checked(const json::Value& document) {
   Checker check(document);
   if (!document.is_object()) {
@@ -378,6 +399,7 @@ Checker checked(const json::Value& document) {
                             levels_max));
   const auto counts = parse_dynamic_config(document).value_or(DynamicConfig());
   check.misspelt(document, "", known_keys);
+  check_hidden(check, "", document);
   check_timing(check, counts.timing);
   check_scalars(check, counts);
   check_silence_timeout(check, counts);

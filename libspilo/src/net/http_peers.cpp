@@ -28,6 +28,20 @@ std::string shown(std::string_view body) {
 
 }  // namespace
 
+Proof proof_for(const Member& member) noexcept {
+  return member.sets_defaults ? Proof::signature : Proof::password;  // both came with 0.5.0
+}
+
+Proof proof_for(const ClusterView& view, const NodeName& node) noexcept {
+  Proof of_all = Proof::signature;
+  for (const auto* list : {&view.members, &view.left})
+    for (const auto& member : *list) {
+      if (member.name == node) return proof_for(member);
+      if (proof_for(member) == Proof::password) of_all = Proof::password;
+    }
+  return of_all;
+}
+
 HttpPeers::HttpPeers(boost::asio::any_io_executor executor, Clock& clock, HttpPeersOptions options)
     : clock_(clock),
       client_(executor, clock, HttpClientOptions()),
@@ -37,8 +51,7 @@ HttpPeers::HttpPeers(boost::asio::any_io_executor executor, Clock& clock, HttpPe
 }
 
 Result<void> HttpPeers::reconfigure(HttpPeersOptions options) {
-  authorization_ =
-      options.user.empty() ? std::string() : basic_authorization(options.user, options.password);
+  login_ = Login(std::move(options.user), std::move(options.password));
   scope_ = std::move(options.scope);
   return client_.reconfigure(std::move(options.http));
 }
@@ -58,7 +71,6 @@ Async<PeerStatus> HttpPeers::probe(NodeName node, std::string api_url, TimePoint
   }
   HttpRequest request("GET", url->target());
   name_member(request, node);
-  if (!authorization_.empty()) request.header("Authorization", authorization_);
   auto response = co_await client_.request(*url, std::move(request), deadline);
   if (!response) {
     out.problem = fmt::format("GET {}: {}", api_url, response.error().text());
@@ -88,10 +100,11 @@ Async<FailsafeAnswer> HttpPeers::ask_failsafe(NodeName node,
   HttpRequest request("POST", "/failsafe", std::move(body));
   request.header("Content-Type", "application/json");
   name_member(request, out.node);
-  if (!authorization_.empty()) request.header("Authorization", authorization_);
   // This request can be repeated, because it asks for the same promise again.
   request.effect(Effect::repeatable_write);
-  auto response = co_await client_.request(*url, std::move(request), deadline);
+  const Proof proof = proof_ ? proof_(out.node) : Proof::signature;
+  auto response = co_await request_as(
+      login_, proof, client_, clock_.wall_now(), *url, std::move(request), deadline);
   if (!response) {
     out.problem = fmt::format("POST {}/failsafe: {}", url->origin(), response.error().text());
     co_return out;

@@ -54,9 +54,9 @@ Result<std::string> new_secret() {
   return base64(key);
 }
 
-std::string with_password(std::string_view secret, std::string_view password) {
+std::string hmac(std::string_view secret, std::string_view message) {
   std::string key(seal_key_bytes, '\0');
-  std::string text(password);
+  std::string text(message);
   const auto* made = HMAC(EVP_sha256(),
                           secret.data(),
                           static_cast<int>(secret.size()),

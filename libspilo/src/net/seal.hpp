@@ -11,8 +11,9 @@ namespace spilo::net {
 
 // Returns a random secret as text.
 Result<std::string> new_secret();
-// Returns a secret that needs both arguments. After a failure it is empty, which seal() refuses.
-std::string with_password(std::string_view secret, std::string_view password);
+// Returns HMAC-SHA256 in base64. The result is also a secret for seal() that needs both arguments.
+// After a failure it is empty, which seal() refuses.
+std::string hmac(std::string_view secret, std::string_view message);
 // `number` must differ for all messages with one secret.
 Result<std::string> seal(std::string_view secret, std::uint64_t number, std::string_view message);
 //   protocol   the message has another secret or number, or was changed

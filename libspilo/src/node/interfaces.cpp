@@ -111,9 +111,9 @@ bool Node::Impl::open_rest() {
   logger.info("REST interface on {}", config::to_text(config.restapi.listen));
   if (!config.restapi.protected_by_something())
     logger.info(
-        "REST requests that change something are taken from this machine only: no password, "
-        "client "
-        "certificate or allowlist is configured");
+        "REST requests that change something are taken only from this agent's user and root on "
+        "this "
+        "machine: no password, client certificate or allowlist is configured");
   serve();
   return true;
 }

@@ -77,6 +77,10 @@ bool Node::Impl::make_parts() {
     logger.warning("the guard is off: nothing ends PostgreSQL when this agent hangs or is killed");
   watchdog = std::make_unique<DeviceWatchdog>(node::watchdog_options(config.watchdog), logger);
   peers = std::make_unique<net::HttpPeers>(executor, clock, node::peer_options(config));
+  peers->choose_proof_by([this](const NodeName& member) {
+    const auto status = board.get();
+    return status->cluster ? net::proof_for(*status->cluster, member) : net::Proof::signature;
+  });
   use_peer_options();
   operations = std::make_unique<Operations>(*cluster_store, *peers, &board, logger);
   return true;

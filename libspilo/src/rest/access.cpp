@@ -1,7 +1,7 @@
 #include "rest/access.hpp"
 
 #include <fmt/format.h>
-#include <openssl/crypto.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <boost/asio/as_tuple.hpp>
@@ -13,6 +13,7 @@
 #include <boost/asio/use_awaitable.hpp>
 
 #include "model/reply_code.hpp"
+#include "model/spelling.hpp"
 #include "runtime/with_deadline.hpp"
 
 namespace spilo::rest {
@@ -60,12 +61,6 @@ Async<std::vector<std::string>> ask(Resolver& resolver, std::string host) {
   co_return co_await resolver(std::move(host));
 }
 
-// Compares texts of equal length in constant time. Otherwise the time of the answer would show how
-// much of a guessed password is right.
-bool same_secret(const std::string& a, const std::string& b) noexcept {
-  return a.size() == b.size() && CRYPTO_memcmp(a.data(), b.data(), a.size()) == 0;
-}
-
 net::HttpResponse refused(int status, std::string sentence, ReplyCode code = ReplyCode::refused) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "text/html");
@@ -76,12 +71,25 @@ net::HttpResponse refused(int status, std::string sentence, ReplyCode code = Rep
 
 std::string cure(const std::string& peer) {
   return fmt::format(
-      "Access is denied: requests that change something are refused from {} because nothing "
-      "protects "
-      "them. Configure restapi.authentication (username and password), restapi.verify_client with "
-      "certfile and cafile, or restapi.allowlist; requests from this machine (127.0.0.1) are "
-      "accepted",
+      "Access is denied to this client at {}. Without a configured protection, only the agent's "
+      "user and root may change something, over 127.0.0.1. Configure restapi.authentication "
+      "(username and password), restapi.verify_client with certfile and cafile, or "
+      "restapi.allowlist",
       peer.empty() ? "an unknown address" : peer);
+}
+
+bool is_owner_or_root(const Request& request) {
+  const auto user = is_loopback(request.peer()) ? request.local_user() : std::nullopt;
+  return user && (*user == 0 || *user == ::geteuid());
+}
+
+// A web page can point its own host name to this agent (DNS rebinding). The browser then reads with
+// its user's address and rights, and sends no header Origin. Only the header Host shows the page.
+bool may_be_read_by_page(const Request& request, const std::vector<std::string>& member_hosts) {
+  if (request.method() != "GET" || request.tls() || !request.has_header("Host")) return false;
+  const auto host = lower_case(host_of(fmt::format("http://{}", request.header("Host"))));
+  return !parse_address(host) && host != "localhost" &&
+         std::ranges::none_of(member_hosts, [&](auto& own) { return lower_case(own) == host; });
 }
 
 }  // namespace
@@ -115,7 +123,8 @@ std::string host_of(std::string_view api_url) {
 AccessControl::AccessControl(Clock& clock, AccessOptions options, Resolver resolver)
     : clock_(clock),
       options_(std::move(options)),
-      resolver_(resolver ? std::move(resolver) : Resolver(ask_system)) {}
+      resolver_(resolver ? std::move(resolver) : Resolver(ask_system)),
+      signatures_(clock) {}
 
 asio::awaitable<void> AccessControl::look_up_names(std::vector<std::string> member_hosts) {
   auto hosts = std::move(member_hosts);
@@ -156,15 +165,41 @@ asio::awaitable<bool> AccessControl::listed(std::string peer, std::vector<std::s
   co_return false;
 }
 
+net::HttpResponse AccessControl::check_login(const Request& request, const net::Login& login) {
+  using Verdict = SignatureCheck::Verdict;
+  const auto given = request.header("Authorization");
+  if (given.empty()) return refused(401, "no auth header received");
+  if (same_secret(given, login.basic())) return {};
+
+  const auto signature = net::parse_signature(given);
+  const auto verdict = signature ? signatures_.use(login, request, *signature) : Verdict::wrong;
+  if (verdict == Verdict::valid) return {};
+  if (verdict == Verdict::wrong) return refused(401, "not authenticated");
+
+  const auto refusal = refused(401, "the signature has another time, or was used before");
+  auto headers = refusal.headers();
+  headers.emplace_back(net::time_header, fmt::to_string(signatures_.time_ms()));
+  return {refusal.status(), std::move(headers), refusal.body()};
+}
+
 asio::awaitable<net::HttpResponse> AccessControl::check(const Request& request,
                                                         std::vector<std::string> member_hosts,
-                                                        bool failsafe) {
+                                                        bool failsafe,
+                                                        std::string old_leader) {
   const AccessOptions options = options_;  // a reload may come while names are looked up
   const bool by_list =
       !options.allowlist.empty() || (options.allowlist_include_members && !failsafe);
   const bool by_certificate =
       request.tls() && options.client_certificates != ClientCertificates::none;
   const bool by_password = !options.user.empty();
+
+  // A browser adds its user's password and certificate to the requests of any page.
+  if (request.has_header("Origin"))
+    co_return refused(403, "Access is denied to web pages: the request has the header Origin");
+  if (!by_password && may_be_read_by_page(request, member_hosts))
+    co_return refused(403,
+                      "Access is denied under this host name, which might be a web page's. Use an "
+                      "IP address or restapi.connect_address, or configure restapi.authentication");
 
   if (by_list) {
     std::vector<std::string> entries = options.allowlist;
@@ -175,13 +210,16 @@ asio::awaitable<net::HttpResponse> AccessControl::check(const Request& request,
   }
   if (by_certificate && !request.client_certificate())
     co_return refused(403, "client certificate required", ReplyCode::needs_certificate);
-  if (by_password) {
-    const auto given = request.header("Authorization");
-    if (given.empty()) co_return refused(401, "no auth header received");
-    if (!same_secret(std::string(given), net::basic_authorization(options.user, options.password)))
-      co_return refused(401, "not authenticated");
+  if (by_password && failsafe && !request.has_header("Authorization")) {
+    std::vector<std::string> entries(1, std::move(old_leader));
+    const bool leader = co_await listed(request.peer(), std::move(entries));
+    if (leader) co_return net::HttpResponse();
   }
-  if (by_list || by_certificate || by_password || is_loopback(request.peer()))
+  if (by_password) co_return check_login(request, net::Login(options.user, options.password));
+  if (by_list || by_certificate) co_return net::HttpResponse();
+
+  // Members on one machine can run as different users.
+  if (failsafe ? is_loopback(request.peer()) : is_owner_or_root(request))
     co_return net::HttpResponse();
   if (failsafe) {
     const bool member = co_await listed(request.peer(), std::move(member_hosts));

@@ -11,6 +11,7 @@
 
 #include "model/cluster_view.hpp"
 #include "rest/http_server.hpp"
+#include "rest/signature_check.hpp"
 #include "spilo/ports/clock.hpp"
 
 namespace spilo::rest {
@@ -55,15 +56,20 @@ class AccessControl {
   // this request. Members may send it even if the allowlist does not name them, or if no protection
   // is configured. And `allowlist_include_members` alone does not restrict it, because the list of
   // members might be old.
+  //
+  // `old_leader` is the leader's host while that leader can't sign, otherwise empty. Its POST
+  // /failsafe needs no login, because a rolling update can bring the cluster's first password.
   boost::asio::awaitable<net::HttpResponse> check(const Request& request,
                                                   std::vector<std::string> member_hosts,
-                                                  bool failsafe);
+                                                  bool failsafe,
+                                                  std::string old_leader);
 
  private:
   struct Known {
     std::vector<std::string> addresses;
     TimePoint asked_at{};
   };
+  net::HttpResponse check_login(const Request& request, const net::Login& login);
   boost::asio::awaitable<bool> listed(std::string peer, std::vector<std::string> entries);
   // Does nothing if the last query for this name is younger than `age`.
   boost::asio::awaitable<void> look_up(std::string host, Duration age, Duration patience);
@@ -72,6 +78,7 @@ class AccessControl {
   Clock& clock_;
   AccessOptions options_;
   Resolver resolver_;
+  SignatureCheck signatures_;
   std::map<std::string, Known> known_;
 };
 

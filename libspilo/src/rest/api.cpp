@@ -14,6 +14,7 @@
 #include "model/codec.hpp"
 #include "model/zone_candidate.hpp"
 #include "net/http_peers.hpp"
+#include "rest/public_settings.hpp"
 #include "runtime/signal.hpp"
 #include "runtime/with_deadline.hpp"
 #include "status_facts.hpp"
@@ -99,6 +100,14 @@ std::shared_ptr<const PublicStatus> without_old_position(std::shared_ptr<const P
   return out;
 }
 
+// Empty unless the leader is a Patroni node, or one of libspilo before 0.5.
+std::string host_of_old_leader(const PublicStatus& status) {
+  const auto& view = status.cluster;
+  const auto* leader = view && view->leader ? view->member(view->leader->holder) : nullptr;
+  if (leader == nullptr || net::proof_for(*leader) == net::Proof::signature) return {};
+  return host_of(leader->api_url);
+}
+
 }  // namespace
 
 RestApi::RestApi(Clock& clock,
@@ -125,6 +134,7 @@ std::vector<std::string> RestApi::member_hosts() const {
     if (!host.empty() && std::find(out.begin(), out.end(), host) == out.end())
       out.push_back(std::move(host));
   };
+  add(status->identity.api_url);
   // A store that was emptied or restored may not name the leader. Without a current list `failsafe`,
   // accept the members that the data directory names.
   const bool has_list = status->cluster && status->cluster->failsafe && !status->store_restored;
@@ -163,13 +173,16 @@ RestApi::Reply RestApi::admit(Request head) {
   if (route->caller == Caller::anybody) co_return net::HttpResponse();
   // If the store is away, emptied or restored, only the first observation tells the members' hosts.
   if (route->caller == Caller::member && !status->node) co_await refresh(Duration{});
-  co_return co_await access_.check(head, member_hosts(), route->caller == Caller::member);
+  auto old_leader = host_of_old_leader(*board_.get());
+  co_return co_await access_.check(
+      head, member_hosts(), route->caller == Caller::member, std::move(old_leader));
 }
 
 RestApi::Reply RestApi::handle(Request request) {
   const Target target(request.target());
   const auto* route = find_route(request.method(), target.first_segment());
   if (route == nullptr) co_return not_supported(request);
+  if (!has_signed_body(request)) co_return text_reply(400, "the signature is for another body");
   const Action action = route->action;
   switch (action) {
     case Action::patch_config:
@@ -223,11 +236,8 @@ RestApi::Reply RestApi::read(Action action, Request request) {
       co_return co_await show_store(action, status);
     case Action::show_history:
       co_return json_reply(200, history_json(*status));
-    case Action::show_config: {
-      const auto* config = config_of(*status);
-      if (config != nullptr) co_return json_reply(200, config->document);
-      co_return error_page(502, "the store has no usable configuration");
-    }
+    case Action::show_config:
+      co_return co_await show_config(std::move(request));
     case Action::show_failsafe: {
       const auto members = failsafe_json(*status);
       if (members) co_return json_reply(200, *members);
@@ -246,6 +256,17 @@ RestApi::Reply RestApi::read(Action action, Request request) {
     default:
       co_return json_reply(health, patroni_json(*status, at));
   }
+}
+
+RestApi::Reply RestApi::show_config(Request request) {
+  auto refusal = co_await access_.check(request, member_hosts(), false, std::string());
+  if (!refusal.header(net::time_header).empty()) co_return refusal;  // the client signs again
+
+  const auto status = board_.get();
+  const auto* config = config_of(*status);
+  if (config == nullptr) co_return error_page(502, "the store has no usable configuration");
+  if (refusal.status() == 0) co_return json_reply(200, config->document);
+  co_return json_reply(200, public_config(config->document));
 }
 
 // Reads the store for each request, so that the answer includes the latest changes on every node.

@@ -55,6 +55,7 @@ class RestApi final : public HttpHandler {
   using Reply = boost::asio::awaitable<net::HttpResponse>;
 
   Reply read(Action action, Request request);
+  Reply show_config(Request request);
   Reply show_store(Action action, std::shared_ptr<const PublicStatus> last);
   Reply change_leader(Request request, bool switchover);
   Reply change_config(Request request, bool replace);

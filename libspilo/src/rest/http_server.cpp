@@ -19,6 +19,7 @@
 #include <boost/beast/http/string_body.hpp>
 #include <ctime>
 
+#include "rest/socket_owner.hpp"
 #include "session.hpp"
 
 namespace spilo::rest {
@@ -78,6 +79,15 @@ bool is_abandoned(asio::ip::tcp::socket& socket) {
          info.tcpi_state != TCP_ESTABLISHED && info.tcpi_last_data_recv >= waited_ms;
 }
 
+Request::UserLookup user_lookup(const asio::ip::tcp::socket& socket) {
+  error_code client_gone;
+  error_code closed;
+  const auto client = socket.remote_endpoint(client_gone);
+  const auto server = socket.local_endpoint(closed);
+  if (client_gone || closed) return nullptr;
+  return [client, server] { return socket_owner(client, server); };
+}
+
 }  // namespace
 
 std::string_view Request::header(std::string_view name) const noexcept {
@@ -117,13 +127,17 @@ struct Session::Incoming {
     }
     return true;
   }
-  Request request(const std::string& peer, bool tls, bool certificate, std::string body) const {
+  Request request(const Session& session, std::string body) const {
     const auto& message = parser.get();
     net::HttpRequest out(
         std::string(message.method_string()), std::string(message.target()), std::move(body));
     for (const auto& field : message)
       out.header(std::string(field.name_string()), std::string(field.value()));
-    return Request(std::move(out), peer, tls, certificate);
+    return Request(std::move(out),
+                   session.peer_,
+                   session.transport_->tls(),
+                   session.client_certificate_,
+                   session.user_);
   }
   http::request_parser<http::string_body> parser;
 };
@@ -136,6 +150,7 @@ Session::Session(std::unique_ptr<Transport> transport,
                  const Logger& logger)
     : transport_(std::move(transport)),
       peer_(std::move(peer)),
+      user_(user_lookup(transport_->socket())),
       options_(options),
       handler_(handler),
       clock_(clock),
@@ -285,7 +300,7 @@ asio::awaitable<bool> Session::serve_one() {
   idle_ = false;
   if (!complete) co_return false;
   const bool head_only = incoming.parser.get().method() == http::verb::head;
-  Request head = incoming.request(peer_, transport_->tls(), client_certificate_, std::string());
+  Request head = incoming.request(*this, std::string());
   disarm();
   net::HttpResponse refused = co_await handler_.admit(std::move(head));
   if (aborted_) co_return false;
@@ -316,8 +331,7 @@ asio::awaitable<bool> Session::serve_one() {
     co_return false;
   }
   std::string body = std::move(incoming.parser.get().body());
-  Request request =
-      incoming.request(peer_, transport_->tls(), client_certificate_, std::move(body));
+  Request request = incoming.request(*this, std::move(body));
   net::HttpResponse response = co_await answer(std::move(request));
   if (aborted_ || response.status() == 0) co_return false;
   const bool keep = incoming.parser.get().keep_alive() && !finishing_;

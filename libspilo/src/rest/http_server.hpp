@@ -7,9 +7,12 @@
 // PostgreSQL server that outlives its agent does not hold the port.
 #pragma once
 
+#include <sys/types.h>
+
 #include <boost/asio/any_io_executor.hpp>
 #include <boost/asio/awaitable.hpp>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -26,11 +29,18 @@ namespace spilo::rest {
 // safe beside co_await (see ports/async.hpp).
 class Request {
  public:
-  Request(net::HttpRequest request, std::string peer, bool tls, bool client_certificate)
+  using UserLookup = std::function<std::optional<uid_t>()>;
+
+  Request(net::HttpRequest request,
+          std::string peer,
+          bool tls,
+          bool client_certificate,
+          UserLookup user = nullptr)
       : http_(std::move(request)),
         peer_(std::move(peer)),
         tls_(tls),
-        client_certificate_(client_certificate) {}
+        client_certificate_(client_certificate),
+        user_(std::move(user)) {}
 
   const std::string& method() const noexcept { return http_.method(); }
   const std::string& target() const noexcept { return http_.target(); }
@@ -43,12 +53,15 @@ class Request {
   bool tls() const noexcept { return tls_; }
   // True if the client has shown a certificate that the configured authority has signed.
   bool client_certificate() const noexcept { return client_certificate_; }
+  // The user of a client on this machine; nothing if it is unknown. Each call asks the kernel.
+  std::optional<uid_t> local_user() const { return user_ ? user_() : std::nullopt; }
 
  private:
   net::HttpRequest http_;
   std::string peer_;
   bool tls_;
   bool client_certificate_;
+  UserLookup user_;
 };
 
 // Answers the requests. One instance serves all connections, so calls may overlap. When the server

@@ -52,6 +52,7 @@ class Session : public std::enable_shared_from_this<Session> {
 
   std::unique_ptr<Transport> transport_;
   std::string peer_;
+  Request::UserLookup user_;
   const HttpServerOptions& options_;
   HttpHandler& handler_;
   Clock& clock_;

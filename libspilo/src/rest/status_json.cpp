@@ -5,6 +5,7 @@
 #include "model/cluster_document.hpp"
 #include "model/codec.hpp"
 #include "model/fitness.hpp"
+#include "rest/public_settings.hpp"
 #include "runtime/election_facts.hpp"
 #include "spilo/version.hpp"
 #include "status_facts.hpp"
@@ -83,6 +84,7 @@ json::Value own_part(const PublicStatus& status, Instant at) {
   auto out = json::Value::object();
   out.set("version", SPILO_VERSION);
   out.set("can_hold", true);
+  out.set("can_sign", true);
   out.set("rule", status.rule);
   out.set("summary", status.summary);
   out.set("outcome", std::string(ha::to_text(status.outcome)));
@@ -167,7 +169,8 @@ json::Value patroni_json(const PublicStatus& status, Instant at) {
   if (status.node && status.node->pending_restart) {
     out.set("pending_restart", true);
     if (status.node->pending_restart_reason.is_object())
-      out.set("pending_restart_reason", status.node->pending_restart_reason);
+      out.set("pending_restart_reason",
+              public_restart_reasons(status.node->pending_restart_reason));
   }
   auto about = json::Value::object();
   about.set("version", status.identity.version);
@@ -191,6 +194,7 @@ json::Value cluster_json(const PublicStatus& status) {
   ClusterView view = *status.cluster;
   for (auto* list : {&view.members, &view.left})
     for (auto& member : *list) {
+      member.pending_restart_reason = public_restart_reasons(member.pending_restart_reason);
       if (member.name != status.identity.node) continue;
       member.sync_problem = status.sync_problem;
       member.disk_problem = status.disk_problem;

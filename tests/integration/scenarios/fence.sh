@@ -19,8 +19,8 @@ fence_round() { # fence_round [SETTING=VALUE…]
     options+=(-s "$setting")
   done
   # Each node has its own host, and refuses a PATCH /config from another host without a password.
-  need "the configuration is changed" ctl_says 0 edit-config --force -q "${options[@]}" -s "round=$FENCE_ROUND"
-  for node in "${NODES[@]}"; do need "$node knows it" soon knows "$node" "\"round\": $FENCE_ROUND"; done
+  need "the configuration is changed" ctl_says 0 edit-config --force -q "${options[@]}" -s "round$FENCE_ROUND=true"
+  for node in "${NODES[@]}"; do need "$node knows it" soon knows "$node" "\"round$FENCE_ROUND\": true"; done
   need "all replicas stream" soon replicas_stream
   need "commits wait for the standbys" soon has_voters
   OLD=$LEADER

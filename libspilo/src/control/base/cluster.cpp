@@ -77,12 +77,11 @@ Member member_from(const json::Value& item, ClusterView& view) {
 Cluster::Cluster(Caller& caller, const Settings& settings, const std::string& scope)
     : caller_(caller),
       scope_(scope.empty() ? settings.store.scope.str() : scope),
-      settings_scope_(settings.store.scope.str()) {
+      settings_scope_(settings.store.scope.str()),
+      login_(settings.user, settings.password) {
   net::HttpClientOptions options;
   options.tls = settings.tls;
   http_ = std::make_unique<net::HttpClient>(caller.io().get_executor(), caller.clock(), options);
-  if (!settings.user.empty())
-    authorization_ = net::basic_authorization(settings.user, settings.password);
   if (!settings.node_url.empty()) {
     node_url_ = settings.node_url;
     if (node_url_.find("://") == std::string::npos) node_url_ = "http://" + node_url_;
@@ -141,6 +140,8 @@ Async<Picture> Cluster::read(TimePoint deadline) {
 Async<Picture> Cluster::read_store(TimePoint deadline) {
   Result<ClusterView> view = co_await store_->load(dcs::Freshness::linearizable, deadline);
   if (view.has_error()) co_return view.error();
+  for (const auto* list : {&view->left, &view->members})
+    for (const auto& member : *list) proofs_[member.api_url] = net::proof_for(member);
   Picture picture;
   picture.document = cluster_document(*view, Scope(scope_));
   picture.view = std::move(*view);
@@ -214,7 +215,10 @@ Async<Answer> Cluster::call(std::string api_url,
   Result<net::Url> url = net::Url::parse(api_url);
   if (url.has_error()) co_return url.error();
   const bool changes = method != "GET";
-  const bool logs_in = changes || path == "/doctor" || path == "/fitness" || path == "/sessions";
+  const bool logs_in = changes || path == "/doctor" || path == "/fitness" || path == "/sessions" ||
+                       path == "/config";
+  const auto known = proofs_.find(api_url);
+  net::Proof proof = known == proofs_.end() ? net::Proof::signature : known->second;
   if (logs_in && !member.empty()) {
     // Patroni's nodes ignore the header below. So compare the name before anything is changed.
     Result<Answer> self =
@@ -228,6 +232,9 @@ Async<Answer> Cluster::call(std::string api_url,
     refusal.status = 421;
     if (status.has_value()) refusal.body = codec::other_node(*status, member, Scope(scope_));
     if (!refusal.body.empty()) co_return std::move(refusal);
+    // Without a store, only the node itself can tell that it knows no signatures.
+    if (!store_ && status.has_value() && status->find_path("spilo.can_sign") == nullptr)
+      proof = net::Proof::password;
   }
 
   const bool has_body = !body.empty();
@@ -235,12 +242,18 @@ Async<Answer> Cluster::call(std::string api_url,
   if (has_body) request.header("Content-Type", "application/json");
   if (!member.empty())
     request.header(std::string(net::member_header), fmt::format("{}/{}", scope_, member.str()));
-  if (logs_in && !authorization_.empty()) request.header("Authorization", authorization_);
+  net::Login login;
+  if (logs_in) login = login_;
 
   if (caller_.is_cancelled()) co_return Error(errc::cancelled);
   if (changes) caller_.count_change();
-  Result<net::HttpResponse> response =
-      co_await http_->request(std::move(*url), std::move(request), deadline);
+  Result<net::HttpResponse> response = co_await net::request_as(std::move(login),
+                                                                proof,
+                                                                *http_,
+                                                                caller_.clock().wall_now(),
+                                                                std::move(*url),
+                                                                std::move(request),
+                                                                deadline);
   if (response.has_error()) {
     if (changes && is_certain(response.error())) caller_.uncount_change();
     co_return response.error();
@@ -394,8 +407,10 @@ Report refusal_of(Exit code, std::string text, const Answer& answer) {
         "and keyfile.";
   else if (out.cause == errc::denied)
     out.advice =
-        "The node refuses requests that change something. Set restapi.authentication on every "
-        "node, and give spiloctl the same in the section `restapi` or `ctl`.";
+        "The node refuses this client. Set restapi.authentication on every node, and give spiloctl "
+        "the same in the section `restapi` or `ctl`. A node without it admits only its own user "
+        "and "
+        "root, over 127.0.0.1.";
   return out;
 }
 

@@ -1,6 +1,7 @@
 // A cluster as a command sees it: through its store, or through the REST interface of one node.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -12,6 +13,7 @@
 #include "model/cluster_view.hpp"
 #include "model/reply_code.hpp"
 #include "net/http.hpp"
+#include "net/signature.hpp"
 #include "runtime/cluster_store.hpp"
 
 namespace spilo::control {
@@ -84,7 +86,8 @@ class Cluster {
   std::string settings_scope_;
   std::string where_;
   std::string node_url_;
-  std::string authorization_;
+  net::Login login_;
+  std::map<std::string, net::Proof> proofs_;  // by api_url, as last read from the store
   std::unique_ptr<dcs::Store> owned_;
   std::unique_ptr<ClusterStore> store_;
   std::unique_ptr<net::HttpClient> http_;

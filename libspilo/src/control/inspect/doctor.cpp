@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <tuple>
 
 #include "control/base/member_word.hpp"
@@ -17,43 +16,6 @@ namespace spilo::control {
 namespace {
 
 namespace check = doctor::check;
-
-bool names_secret(std::string_view name) {
-  constexpr std::array endings = {
-      "password", "passwd", "secret", "token", "access_key", "secret_key", "_pass", "-pass"};
-  return std::ranges::any_of(endings, [&](const char* one) { return name.ends_with(one); });
-}
-
-// Finds NAME=VALUE with the name of a secret, and a URL with a password. `text` is in lower case.
-bool holds_secret(std::string_view text) {
-  const auto is_literal = [&](std::size_t from) {
-    const auto begin = text.find_first_not_of("'\"", from);
-    return begin != text.npos && std::string_view("$` ").find(text[begin]) == text.npos;
-  };
-
-  for (auto at = text.find('='); at != text.npos; at = text.find('=', at + 1))
-    if (names_secret(text.substr(0, at)) && is_literal(at + 1)) return true;
-
-  for (auto at = text.find("://"); at != text.npos; at = text.find("://", at + 1)) {
-    const auto end = text.find_first_of("@/ ", at + 3);
-    const auto colon = text.find(':', at + 3);
-    if (end != text.npos && text[end] == '@' && colon < end && is_literal(colon + 1)) return true;
-  }
-  return false;
-}
-
-void find_secrets(doctor::Findings& out, const std::string& path, const json::Value& value) {
-  if (const auto* object = value.as_object())
-    for (const auto& [key, child] : *object)
-      find_secrets(out, path.empty() ? key : path + "." + key, child);
-  if (const auto* list = value.as_array())
-    for (const auto& child : *list) find_secrets(out, path, child);
-
-  if (value.is_string() && holds_secret(lower_case(path + "=" + *value.as_string())))
-    out.add(check::config_secret,
-            path + " seems to contain a secret, and GET /config shows it without a login.",
-            "Move the secret into a file on each node, and replace it with a new one.");
-}
 
 void check_replication_mode(doctor::Findings& out, const ClusterView& view) {
   const auto& config = *view.config;
@@ -203,7 +165,6 @@ std::vector<doctor::Finding> findings_of_keys(const ClusterView& view) {
       out.add(check::paused,
               "The cluster is paused, so it has no automatic failover.",
               "Run `spiloctl resume`.");
-    find_secrets(out, "", config->document);
     for (const auto& path : unknown_keys(config->document))
       out.add(
           check::unknown_setting,

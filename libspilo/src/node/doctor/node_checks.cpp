@@ -63,14 +63,16 @@ void check_etcd(Findings& out, const std::vector<StoreServer>& servers, std::siz
 
 void check_file(Findings& out, const config::Config& file) {
   const auto& api = file.restapi;
-  if (api.username.empty() && (!api.tls() || api.verify_client == config::VerifyClient::none))
+  if ((!api.allowlist.empty() || api.allowlist_include_members) && api.username.empty() &&
+      api.verify_client == config::VerifyClient::none)
     out.add(check::rest_authentication,
-            "The REST interface requires no login. Each user of an admitted machine can run "
-            "commands as postgres.",
+            "The REST interface has an allowlist, but requires no login. Each user of a listed "
+            "machine can run commands as postgres.",
             "Set restapi.authentication in each node's file.");
   if (!api.tls() && !is_local_host(api.listen.host))
     out.add(check::rest_tls,
-            "The REST interface has no TLS, so its password crosses the network in clear text.",
+            "The REST interface has no TLS, so changes of the configuration cross the network "
+            "unencrypted. So does the password that curl or patronictl sends.",
             "Set restapi.certfile and restapi.keyfile.");
 
   for (const auto& path : config::example_passwords_in(file.document))

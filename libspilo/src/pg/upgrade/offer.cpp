@@ -240,7 +240,7 @@ Result<void> take_entry(const Workspace& space,
 }  // namespace
 
 std::string offer_secret(const std::string& in_store, const PgOptions& options) {
-  return net::with_password(in_store, options.replication.password);
+  return net::hmac(in_store, options.replication.password);
 }
 
 std::string with_secret_of_data(const std::string& secret, const Workspace& space) {
@@ -250,7 +250,7 @@ std::string with_secret_of_data(const std::string& secret, const Workspace& spac
   constexpr std::size_t end = 288;
   const auto control = read_file(space.data() + "/global/pg_control");
   if (control.has_error() || control->size() < end) return {};  // seal() refuses this
-  return net::with_password(secret, control->substr(begin, end - begin));
+  return net::hmac(secret, control->substr(begin, end - begin));
 }
 
 Result<FileStamps> stamp_relations(const Workspace& space) {
