@@ -24,8 +24,7 @@ constexpr Key restapi[] = {
      Kind::object,
      "",
      "`username` and `password` for requests that change something. Agents and `spiloctl` sign "
-     "with "
-     "the password, and do not send it",
+     "with the password, and do not send it",
      Use::used,
      login},
     {"certfile", Kind::text, "", "certificate and key; with them the interface speaks HTTPS"},
