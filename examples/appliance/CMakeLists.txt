@@ -8,8 +8,8 @@ add_library(spilo_appliance_core STATIC
   declarations/apply.cpp declarations/declarations.cpp declarations/keeper.cpp declarations/session.cpp
   settings/backup_variables.cpp settings/repository_variables.cpp
   settings/certificates.cpp settings/configure.cpp settings/draft.cpp settings/engine.cpp settings/kubernetes.cpp
-  settings/new_cluster.cpp settings/passed_on.cpp settings/pg_hba.cpp settings/shown.cpp settings/variables.cpp
-  settings/wording.cpp settings/written.cpp)
+  settings/new_cluster.cpp settings/passed_on.cpp settings/pg_hba.cpp settings/rest_access.cpp settings/shown.cpp
+  settings/variables.cpp settings/wording.cpp settings/written.cpp)
 target_link_libraries(spilo_appliance_core PUBLIC spilo_examples_common PRIVATE OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_executable(spilo_appliance main.cpp container/repository_check.cpp)
 set_target_properties(spilo_appliance PROPERTIES OUTPUT_NAME spilo-appliance)

@@ -1,10 +1,14 @@
 # Three nodes, their store, and one name for the cluster. Applications use the router: localhost:6434 is the primary, 6435 the replicas.
 # HAProxy has localhost:5000 and 5001, which also admit superusers.
-# This file needs .env and haproxy.cfg beside it.
+# This file needs haproxy.cfg beside it, and the files that secrets.sh writes.
 
 x-service: &service
   restart: unless-stopped
   logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}}
+
+x-etcd-files:
+  - &etcd-certificate ${SECRETS_DIRECTORY:-./secrets}/etcd.crt:/run/etcd.crt:ro
+  - &etcd-key ${SECRETS_DIRECTORY:-./secrets}/etcd.key:/run/etcd.key:ro
 
 x-node: &node
   <<: *service
@@ -26,11 +30,17 @@ x-node: &node
     timeout: 5s
     start_period: 5m
 
+x-store: &store
+  SPILO_ETCD3_HOSTS: 10.77.0.2:2379
+  SPILO_ETCD3_PROTOCOL: https
+  SPILO_ETCD3_CACERT: /run/etcd.crt
+  SPILO_ETCD3_CERT: /run/etcd.crt
+  SPILO_ETCD3_KEY: /run/etcd.key
+
 x-environment: &environment
   SCOPE: demo
-  ETCD3_HOSTS: 10.77.0.2:2379
-  PGPASSWORD_SUPERUSER: ${PGPASSWORD_SUPERUSER:-change-me}
-  PGPASSWORD_STANDBY: ${PGPASSWORD_STANDBY:-change-me-too}
+  PGPASSWORD_SUPERUSER: ${PGPASSWORD_SUPERUSER:?run secrets.sh first}
+  PGPASSWORD_STANDBY: ${PGPASSWORD_STANDBY:?run secrets.sh first}
   SPILO_ROUTER_PASSWORD: ${ROUTER_PASSWORD:-} # if set, the leader creates the router's role
   BACKUP_DIRECTORY: /backups # in production a directory on another machine, or an S3 bucket
   # The leader creates what is missing, and drops nothing. With DECLARATIONS_FILE and password_file, changes need no restart.
@@ -42,26 +52,26 @@ x-environment: &environment
         owner: shop
         extensions: [pg_trgm]
         initial_sql: CREATE TABLE orders (id bigint PRIMARY KEY)
-  SHOP_PASSWORD: ${SHOP_PASSWORD:-change-me-three}
+  SHOP_PASSWORD: ${SHOP_PASSWORD:?run secrets.sh first}
 
 services:
   n1:
     <<: *node
     hostname: n1
-    environment: *environment
-    volumes: ["n1:/home/postgres/pgdata", "backups:/backups"]
+    environment: {<<: [*environment, *store]}
+    volumes: ["n1:/home/postgres/pgdata", "backups:/backups", *etcd-certificate, *etcd-key]
     networks: {cluster: {ipv4_address: 10.77.0.11}}
   n2:
     <<: *node
     hostname: n2
-    environment: *environment
-    volumes: ["n2:/home/postgres/pgdata", "backups:/backups"]
+    environment: {<<: [*environment, *store]}
+    volumes: ["n2:/home/postgres/pgdata", "backups:/backups", *etcd-certificate, *etcd-key]
     networks: {cluster: {ipv4_address: 10.77.0.12}}
   n3:
     <<: *node
     hostname: n3
-    environment: *environment
-    volumes: ["n3:/home/postgres/pgdata", "backups:/backups"]
+    environment: {<<: [*environment, *store]}
+    volumes: ["n3:/home/postgres/pgdata", "backups:/backups", *etcd-certificate, *etcd-key]
     networks: {cluster: {ipv4_address: 10.77.0.13}}
   # A copy of the cluster as it was at a moment: MOMENT='2026-05-06 07:08:09+00' docker compose up -d rescue
   # It keeps everything in a volume that vanishes with the container, so it can be made again for another moment.
@@ -74,7 +84,6 @@ services:
       <<: *environment
       SCOPE: rescue
       DECLARATIONS: "" # the copy shows only what existed at that moment
-      ETCD3_HOSTS: ""
       SPILO_SQLITE_PATH: /home/postgres/pgdata/store.db
       CLONE_METHOD: CLONE_WITH_PGBACKREST
       CLONE_SCOPE: demo
@@ -83,16 +92,16 @@ services:
       BACKUP_DIRECTORY: "" # the copy has no backups of its own
     volumes: ["/home/postgres/pgdata", "backups:/backups:ro"]
     networks: {cluster: {ipv4_address: 10.77.0.14}}
-  # Keeps the sessions of applications in a switchover. It needs a password of your own: README.md has the lines for .env.
+  # Keeps the sessions of applications in a switchover.
   router:
     <<: *node
     profiles: [router]
     entrypoint: [spilo-router]
     environment:
+      <<: *store
       SPILO_SCOPE: demo
-      SPILO_ETCD3_HOSTS: 10.77.0.2:2379
       SPILO_ROUTER_PASSWORD: ${ROUTER_PASSWORD:-}
-      SPILO_ROUTER_POOLING: ${ROUTER_POOLING:-true} # ports 6432 and 6433 pool transactions, which is not safe for every driver
+      SPILO_ROUTER_POOLING: ${ROUTER_POOLING:-false} # true: ports 6432 and 6433 pool transactions, which is not safe for every driver
       SPILO_ROUTER_SSLMODE: require
       SPILO_ROUTER_LISTEN: "*"
       SPILO_ROUTER_ACCESS: host all all 10.77.0.0/24 scram-sha-256 # published ports arrive from this network, too
@@ -100,6 +109,7 @@ services:
       test: [CMD, bash, -c, 'exec 3<>/dev/tcp/127.0.0.1/8009; printf "GET /health HTTP/1.0\r\n\r\n" >&3; grep "200 OK" <&3']
       interval: 5s
       start_period: 5m
+    volumes: [*etcd-certificate, *etcd-key]
     ports: ["127.0.0.1:6432-6435:6432-6435"]
     networks: {cluster: {ipv4_address: 10.77.0.4}}
   # One member is enough for a test. In production use three on different machines: then the store survives the loss of one.
@@ -109,19 +119,22 @@ services:
     command:
       - /usr/local/bin/etcd
       - --data-dir=/etcd-data
-      - --listen-client-urls=http://0.0.0.0:2379
-      - --advertise-client-urls=http://10.77.0.2:2379
+      - --listen-client-urls=https://0.0.0.0:2379
+      - --advertise-client-urls=https://10.77.0.2:2379
+      - --client-cert-auth # a client that writes to the store can run commands on each node
+      - --trusted-ca-file=/run/etcd.crt
+      - --cert-file=/run/etcd.crt
+      - --key-file=/run/etcd.key
       - --auto-compaction-retention=1h # otherwise etcd keeps every old value, until it is full and refuses writes
     mem_limit: 1g
-    volumes: ["etcd:/etcd-data"]
+    volumes: ["etcd:/etcd-data", *etcd-certificate, *etcd-key]
     networks: {cluster: {ipv4_address: 10.77.0.2}}
   haproxy:
     <<: *service
     image: docker.io/library/haproxy:2.8
     mem_limit: 256m
     volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
-    # Only this machine can connect, because the default passwords are public. To admit other machines, set PGPASSWORD_SUPERUSER,
-    # PGPASSWORD_STANDBY and SHOP_PASSWORD before the first start, and remove "127.0.0.1:" here.
+    # Only this machine can connect. To admit other machines, remove "127.0.0.1:" here.
     ports: ["127.0.0.1:5000:5000", "127.0.0.1:5001:5001"]
     networks: {cluster: {ipv4_address: 10.77.0.3}}
 

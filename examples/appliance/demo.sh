@@ -42,6 +42,7 @@ esac
 say() { step=$*; printf '\n== %s\n' "$*"; }
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/spilo-demo.XXXXXX")
 chmod 755 "$work"
+PGPASSWORD=$(openssl rand -hex 16) PGPASSWORD_STANDBY=$(openssl rand -hex 16)
 
 # ---- functions that start and end containers: with docker or podman
 if [ "$engine" != namespaces ]; then
@@ -57,9 +58,15 @@ if [ "$engine" != namespaces ]; then
     [ -z "$service" ] || kill "$service" || true
     rm -rf "$work"
   }
-  export SPILO_IMAGE=${SPILO_IMAGE:-} COMPOSE_PROFILES="" # whatever .env says
+  export SPILO_IMAGE=${SPILO_IMAGE:-} COMPOSE_PROFILES="" SECRETS_DIRECTORY=$work/secrets # whatever .env says
+  SHOP_PASSWORD=$(openssl rand -hex 16)
+  export PGPASSWORD_SUPERUSER=$PGPASSWORD PGPASSWORD_STANDBY SHOP_PASSWORD
   make_image() { [ -n "$SPILO_IMAGE" ] || "$here/build.sh" --engine "$engine"; }
-  start_all() { [ -z "$service" ] || until_true 30 test -S "$work/podman.sock"; compose up -d; }
+  start_all() {
+    [ -z "$service" ] || until_true 30 test -S "$work/podman.sock"
+    COMPOSE_PROJECT_NAME=spilo-demo "$here/secrets.sh" "$work" >/dev/null
+    compose up -d
+  }
   start_node() { compose up -d "$1"; }
   start_rescue() { export COMPOSE_PROFILES=rescue MOMENT="$1" && compose up -d rescue; }
   kill_node() { compose kill "$1"; }
@@ -81,7 +88,7 @@ else # without a container engine, in namespaces
   mkdir -m 777 "$BACKUPS"
   start_node() {
     start_container "$1" "10.77.0.1${1#n}" 101:103 "$files" HOSTNAME="$1" SCOPE=demo ETCD3_HOSTS=10.77.0.3:2379 \
-      PGPASSWORD_SUPERUSER="$PGPASSWORD" PGPASSWORD_STANDBY=change-me-too BACKUP_DIRECTORY=/backups "${@:2}"
+      PGPASSWORD_SUPERUSER="$PGPASSWORD" PGPASSWORD_STANDBY="$PGPASSWORD_STANDBY" BACKUP_DIRECTORY=/backups "${@:2}"
   }
   start_rescue() {
     start_node n4 SCOPE=rescue ETCD3_HOSTS= SPILO_SQLITE_PATH=/home/postgres/pgdata/store.db BACKUP_DIRECTORY= CLONE_BACKUP_DIRECTORY=/backups \
@@ -103,7 +110,7 @@ else # without a container engine, in namespaces
   logs() { tail -n 20 "$work"/n?.log; }
 fi
 
-export PGPASSWORD=change-me PGCONNECT_TIMEOUT=20
+export PGPASSWORD PGCONNECT_TIMEOUT=20
 limit=60 # seconds for each client and each command in a container
 step="" status=0
 failed() {
@@ -192,7 +199,8 @@ echo "the clone of $moment has the table, with $(rescued) rows"
 say "what clients saw"
 kill "$(pgrep -P "$writer")"
 wait "$writer" 2>/dev/null || true
+acknowledged=$(confirmed)
 rows=$(query 5000 "SELECT count(*) FROM demo")
-echo "confirmed rows: $(confirmed), rows in the table: $rows"
+echo "confirmed rows: $acknowledged, rows in the table: $rows"
+[ "$rows" -ge "$acknowledged" ] || refuse "a confirmed row is lost"
 echo "rows on a replica: $(query 5001 "SELECT count(*) FROM demo")"
-echo "Replication is asynchronous here, so the killed leader may have taken its last rows with it; synchronous_mode prevents that."

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# demo.sh [--current-context]: installs the chart with three nodes and synchronous_mode: quorum. A client writes through the Service during
+# demo.sh [--current-context]: installs the chart with three nodes. A client writes through the Service during
 # switchovers, failures, an upgrade and scaling. For each event the script prints the longest time without a confirmed row, and the lost rows.
 # By default it starts a cluster on this machine (cluster.sh), which needs root or sudo, and cgroup v1.
 #   --current-context  use the cluster of kubectl's current context. The script works in a new namespace, which it deletes at the end. It leaves
@@ -94,8 +94,8 @@ clean_up() {
 }
 mode=$1
 trap 'clean_up $? "$mode"' EXIT
-echo "helm install db examples/kubernetes/chart --namespace $namespace --set synchronousMode=quorum"
-h install db "$chart" --set "image=$image,synchronousMode=quorum" --wait --timeout 10m >/dev/null
+echo "helm install db examples/kubernetes/chart --namespace $namespace"
+h install db "$chart" --set "image=$image" --wait --timeout 10m >/dev/null
 await 300 is_whole 3
 start_client
 k exec service/db -- spiloctl list

@@ -96,7 +96,7 @@ sql "$LEADER" "CREATE ROLE app LOGIN PASSWORD 'seKret-of-app'; CREATE TABLE demo
 free_port port
 free_port status_port
 (become env SPILO_ROUTER_ACCESS='host postgres app 127.0.0.1/32 scram-sha-256' SPILO_ROUTER_RUN_DIR="$WORK/router" \
-  SPILO_ROUTER_SESSION_PORT="$port" SPILO_ROUTER_POOLING=false SPILO_ROUTER_STATUS_LISTEN="127.0.0.1:$status_port" \
+  SPILO_ROUTER_SESSION_PORT="$port" SPILO_ROUTER_STATUS_LISTEN="127.0.0.1:$status_port" \
   "$BIN/spilo-router" "$WORK/n1.yml" >"$WORK/router.log" 2>&1) &
 router=$!
 wait_for 60 has_status "$status_port" /health || die "the router has not started"

@@ -32,7 +32,7 @@ constexpr Key router_keys[] = {
     {"session_read_port", "", "the replicas, for any client; default: 6435 beside 6434"},
     {"socket_dir", "", "directory for Unix sockets of these two ports"},
     {"custom_parameters", "", "further names, such as app.tenant, that a move keeps"},
-    {"pooling", "", "the next two ports; default: true, but false with nodes"},
+    {"pooling", "false", "opens the next two ports, and needs PgBouncer"},
     {"write_port", "6432", "the primary, in transaction mode: not for all drivers"},
     {"read_port", "6433", "the replicas, in transaction mode; 0: off"},
     {"status_listen", "127.0.0.1:8009", "address of /health, /liveness and /metrics"},
@@ -120,6 +120,7 @@ class Given {
   std::string account() const { return has_store() ? "router" : "proxy"; }
   std::string account_section() const { return "postgresql.authentication." + account(); }
 
+  bool has(const std::string& key) const { return set_.contains(key); }
   const std::string& text(const std::string& key) const { return values_.at(key); }
 
   [[noreturn]] void refuse(const std::string& key, std::string_view expected) const {
@@ -175,6 +176,11 @@ class Given {
     return {value, std::string_view(rest, end)};
   }
 
+  void set(const std::string& key, std::string text) {
+    values_[key] = std::move(text);
+    set_.insert(key);
+  }
+
   void add(std::string_view section,
            std::span<const Key> keys,
            const std::vector<std::string>& documents) {
@@ -193,7 +199,7 @@ class Given {
               section,
               entry.position.line + 1,
               entry.position.column + 1);
-        if (!entry.value.IsNull()) values_[name] = flat_text(name, entry.value);
+        if (!entry.value.IsNull()) set(name, flat_text(name, entry.value));
       }
     }
   }
@@ -203,10 +209,11 @@ class Given {
       for (const char* prefix : {"PATRONI_", "SPILO_"})
         if (const auto at = variables.find(variable_of(key.name, section, prefix));
             at != variables.end() && !at->second.empty())
-          values_[std::string(key.name)] = at->second;
+          set(std::string(key.name), at->second);
   }
 
   Values values_;
+  std::set<std::string> set_;  // the keys whose value is not the fallback
 };
 
 Place place_of(const Given& given, const Values& variables) {
@@ -215,7 +222,7 @@ Place place_of(const Given& given, const Values& variables) {
   if (place.listen.empty()) given.refuse("listen", "a list of IP addresses, or *");
   place.status = given.endpoint("status_listen");
 
-  const bool pooling = given.text("pooling").empty() ? given.has_store() : given.flag("pooling");
+  const bool pooling = given.flag("pooling");
   if (pooling && !given.has_store())
     given.refuse("pooling", "false with router.nodes: PgBouncer needs the password hashes");
 
@@ -230,7 +237,7 @@ Place place_of(const Given& given, const Values& variables) {
     place.ports[service] = port;
   }
 
-  if (place.ports.empty()) given.refuse("session_port", "a port if pooling is false");
+  if (place.ports.empty()) given.refuse("session_port", "a port, unless pooling is true");
   // A file with ports of its own may belong to one of several routers on the machine.
   if (given.text("session_read_port").empty() && given.text("session_port") == "6434" &&
       !taken.contains(6435))
@@ -367,6 +374,11 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
   Settings settings;
   settings.place = place_of(given, variables);
   settings.account = account_of(given, variables);
+  for (const char* key : {"write_port", "read_port", "pool_size", "pgbouncer"})
+    if (given.has(key) && !given.has("pooling"))
+      settings.warning = fmt::format(
+          "router.{} has no effect: the pooled ports are closed unless router.pooling is true",
+          key);
 
   settings.certfile = given.path("certfile");
   settings.keyfile = given.path(given.text("keyfile").empty() ? "certfile" : "keyfile");
@@ -425,6 +437,7 @@ Settings load_settings(const std::string& path) {
   for (const auto& file : files) documents.push_back(read_yaml(file));
 
   auto settings = parse_settings(documents, variables);
+  if (!settings.warning.empty()) log_line("WARNING", settings.warning);
   if (settings.place.ports.contains(Service::write))
     settings.binary = find_pgbouncer(settings.binary, variables["PATH"]);
   if (!settings.nodes_cafile.empty()) read_text(settings.nodes_cafile);

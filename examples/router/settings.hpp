@@ -58,6 +58,7 @@ struct Settings {
   Duration shutdown_timeout{};
   std::string binary;
   Values pgbouncer;
+  std::string warning;  // empty: none
 };
 
 // Later documents override earlier ones, and variables override all documents.

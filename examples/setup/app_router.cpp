@@ -14,7 +14,8 @@ std::string agent_url(const Value& node) {
 
 }  // namespace
 
-Value app_router_document(const std::vector<Value>& nodes,
+Value app_router_document(const Cluster& cluster,
+                          const std::vector<Value>& nodes,
                           const Value& settings,
                           const std::string& path) {
   Words urls;
@@ -37,9 +38,11 @@ Value app_router_document(const std::vector<Value>& nodes,
   const auto generated = out;
   spilo::json::merge_patch(out, settings);
   // The printed address must stay valid.
-  for (const char* key : {"router.listen", "router.access"}) {
+  for (const std::string_view key : {"router.listen", "router.access"}) {
     auto entries = words_at(generated, key);
-    for (auto& entry : words_at(settings, key)) entries.push_back(std::move(entry));
+    const auto own = words_at(settings, key);
+    const bool first = key == "router.access" && cluster.user_rules_first;
+    entries.insert(first ? entries.begin() : entries.end(), own.begin(), own.end());
     set(key, list_of(entries));
   }
   if (router_ports(out).session == 0)

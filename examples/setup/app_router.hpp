@@ -13,7 +13,8 @@ constexpr const char* app_router_host = "127.0.0.1";
 constexpr const char* app_router_user = "spilo-router";
 
 // `nodes` are the documents of the database machines. `settings` are the user's, from the file `path`.
-Value app_router_document(const std::vector<Value>& nodes,
+Value app_router_document(const Cluster& cluster,
+                          const std::vector<Value>& nodes,
                           const Value& settings,
                           const std::string& path);
 Files app_router_files(const Value& document, const std::string& cas);

@@ -237,7 +237,8 @@ std::string cluster_text(const Cluster& cluster) {
                       .set("founders", list_of(cluster.founders))
                       .set("retired", list_of(cluster.retired))
                       .set("revision", cluster.revision)
-                      .set("pooling", cluster.pooling);
+                      .set("pooling", cluster.pooling)
+                      .set("user_rules_first", cluster.user_rules_first);
   if (cluster.silence_timeout) document.set("silence_timeout", true);
   if (cluster.ca_step != CaStep::none)
     document.set("ca_step", static_cast<int>(cluster.ca_step))
@@ -269,7 +270,8 @@ Cluster parse_cluster(const std::string& text, const std::string& path) {
               .former_cas = words_at(document, "former_cas"),
               .rebuilt = document.get_bool("rebuilt"),
               .pooling = document.get_bool("pooling", true),  // 0.3 had no choice
-              .silence_timeout = document.get_bool("silence_timeout")};
+              .silence_timeout = document.get_bool("silence_timeout"),
+              .user_rules_first = document.get_bool("user_rules_first")};
   for (const auto& one : *machines->as_array())
     out.machines.push_back({text_at(one, "name"),
                             text_at(one, "address"),

@@ -10,6 +10,7 @@
 #include <set>
 
 #include "common/postgres/tls.hpp"
+#include "setup/access_rules.hpp"
 #include "setup/app_router.hpp"
 #include "setup/etcd_files.hpp"
 #include "setup/node_file.hpp"
@@ -126,6 +127,7 @@ Directory Directory::open(const std::string& path) {
         cluster_source);
   out.cluster = parse_cluster(*text, out.path_ + cluster_source);
   out.former_cross_site_ = suitable_cross_site(out.cluster);
+  out.former_databases_ = out.cluster.addresses(&Machine::postgres).size();
   return out;
 }
 
@@ -147,6 +149,7 @@ Directory Directory::create(const std::string& path,
     if (!out.cluster.silence_timeout) cluster.silence_timeout = false;
     cluster.revision = out.cluster.revision;
     cluster.pooling |= out.cluster.pooling;
+    cluster.user_rules_first = out.cluster.user_rules_first;
     if (cluster != out.cluster ||
         (!settings_file.empty() && out.source(settings_source) != settings))
       fail(
@@ -198,6 +201,7 @@ void Directory::renew(const std::string& machine) {
 void Directory::save(bool dry_run) {
   check_cluster(cluster);
   warn_of_unused_settings(path_, cluster);
+  settle_rule_order(cluster, all_settings(), path_, !dry_run);
   issue_ca();
   issue_certificates();
   std::vector<Bundle> bundles;
@@ -220,6 +224,11 @@ void Directory::save(bool dry_run) {
   print_changes(path_, plan);
   for (const auto& warning : zone_warnings(cluster, first_node(), former_cross_site_))
     fmt::print(stderr, "warning: {}\n", warning);
+  if (former_databases_ > 2 && cluster.addresses(&Machine::postgres).size() == 2)
+    fmt::print(
+        "In strict mode, commits now wait whenever the only standby is down. When the removed "
+        "machine is off, end strict mode:\n  spiloctl edit-config -s "
+        "synchronous_mode_strict=null\n");
   if (dry_run) return fmt::print("This was a dry run: nothing was changed.\n");
 
   ::umask(077);
@@ -311,6 +320,16 @@ Value Directory::settings_in(const std::string& name) const {
   return settings;
 }
 
+std::map<std::string, Value> Directory::all_settings() const {
+  Words names = {settings_source, machine_settings_source(app_router.name)};
+  for (const auto& machine : cluster.machines)
+    if (machine.postgres) names.push_back(machine_settings_source(machine.name));
+
+  std::map<std::string, Value> out;
+  for (const auto& name : names) out[path_ + name] = settings_in(name);
+  return out;
+}
+
 std::string Directory::connection() const {
   std::vector<int> ports;
   for (const auto& machine : cluster.machines) {
@@ -326,10 +345,15 @@ Passwords Directory::passwords() const {
   return parse_passwords(required_source(passwords_source), path_ + passwords_source);
 }
 
-Value Directory::node_of(const Machine& machine) const {
-  auto node = node_document(cluster, machine, passwords());
+Value Directory::node_of(const Machine& machine, Words* evadable_rules) const {
+  const auto generated = node_document(cluster, machine, passwords());
+  auto node = generated;
   for (const auto& name : Words{settings_source, machine_settings_source(machine.name)})
-    apply_settings(node, settings_in(name), path_ + name);
+    apply_settings(cluster, node, settings_in(name), path_ + name);
+  if (!cluster.user_rules_first) return node;
+
+  const auto missing = repeat_rejections(node, generated);
+  if (evadable_rules != nullptr) *evadable_rules = missing;
   return node;
 }
 
@@ -342,7 +366,7 @@ Value Directory::app_router_of_nodes() const {
   for (const auto& machine : cluster.machines)
     if (machine.postgres) nodes.push_back(node_of(machine));
   const auto name = machine_settings_source(app_router.name);
-  return app_router_document(nodes, settings_in(name), path_ + name);
+  return app_router_document(cluster, nodes, settings_in(name), path_ + name);
 }
 
 Bundle Directory::bundle_of(const Machine& machine) const {
@@ -374,7 +398,15 @@ Bundle Directory::bundle_of(const Machine& machine) const {
   }
   if (!machine.postgres) return out;
 
-  const auto node = node_of(machine);
+  Words evadable_rules;
+  const auto node = node_of(machine, &evadable_rules);
+  for (const auto& rule : evadable_rules)
+    fmt::print(
+        stderr,
+        "warning: the settings of {}: pg_hba sees only the router's address, so the router's "
+        "clients can evade '{}'. Write rules for them into router.access\n",
+        machine.name,
+        rule);
   if (namespace_in(node) != cluster.name_space)
     fail("the settings of {} change `namespace`, which would make a second cluster. Undo that",
          machine.name);

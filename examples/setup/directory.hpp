@@ -52,9 +52,10 @@ class Directory {
   Files changed_sources() const;
   void issue_certificates();
   Value settings_in(const std::string& name) const;
+  std::map<std::string, Value> all_settings() const;  // by the path of their file
   std::string connection() const;
   Passwords passwords() const;
-  Value node_of(const Machine& machine) const;
+  Value node_of(const Machine& machine, Words* evadable_rules = nullptr) const;
   Value first_node() const;
   Value app_router_of_nodes() const;
   Bundle bundle_of(const Machine& machine) const;
@@ -66,6 +67,7 @@ class Directory {
   std::string path_;
   bool is_new_ = false;
   std::optional<std::string> former_cross_site_;  // what suited the machines before this command
+  std::size_t former_databases_ = 0;
   Words renewals_;
   std::map<std::string, std::string> new_sources_;  // by their path in the directory
 };

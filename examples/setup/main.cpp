@@ -24,6 +24,7 @@ struct Arguments {
   Words zones;
   bool etcd = false;
   bool no_silence_timeout = false;
+  bool my_rules_first = false;
   std::string machine;
   std::string settings;
   int days = default_certificate_days;
@@ -163,6 +164,9 @@ void describe(CLI::App& app, Arguments& arguments) {
   update.add_option("--zones", arguments.zones, "Zones of machines, as NAME=ZONE, with commas")
       ->delimiter(',')
       ->allow_extra_args(false);
+  update.add_flag("--my-rules-first",
+                  arguments.my_rules_first,
+                  "In a cluster of an earlier release, put your access rules first without asking");
   auto& change_ca = change("change-ca", "Change to a new CA in three steps, without an outage");
   change_ca
       .add_option("--step",
@@ -234,6 +238,7 @@ Directory changed_directory(const CLI::App& command, const Arguments& arguments)
   if (name == "remove") remove_machine(cluster, arguments.machine);
   if (name == "change-ca") directory.change_ca(static_cast<CaStep>(arguments.ca_step));
   if (name == "update") {
+    cluster.user_rules_first |= arguments.my_rules_first;
     for (const auto& text : arguments.zones) move_machine(cluster, text);
     if (command.count("--clients") > 0) cluster.clients = arguments.cluster.clients;
     if (command.count("--names") > 0) cluster.names = arguments.cluster.names;

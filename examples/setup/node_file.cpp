@@ -6,13 +6,13 @@
 #include <charconv>
 #include <set>
 
+#include "common/library/model.hpp"
 #include "common/postgres/sizing.hpp"
 #include "common/system/files.hpp"
 #include "common/system/lookup.hpp"
 #include "common/system/resources.hpp"
 #include "config/installed_postgres.hpp"
 #include "config/sample.hpp"
-#include "model/dynamic_config.hpp"
 #include "os/distribution.hpp"
 #include "setup/zones.hpp"
 #include "spilo/config/load.hpp"
@@ -35,12 +35,7 @@ restapi:
   verify_client: optional
 ctl: {{cacert: {ca}, certfile: {pem}, keyfile: {pem}}}
 bootstrap:
-  dcs:
-    synchronous_mode: quorum
-    synchronous_mode_strict: {strict}
-    primary_start_timeout: {start_timeout}
-    primary_response_timeout: 25
-  initdb: [{{encoding: UTF8}}, {{locale: C.UTF-8}}, data-checksums]
+  initdb: [{{locale: C.UTF-8}}]
   post_bootstrap: psql -Xq -v ON_ERROR_STOP=1 -f {script}
 postgresql:
   listen: {postgres_address}
@@ -63,6 +58,7 @@ postgresql:
 router:
   listen: {address}
   certfile: {pem}
+  pooling: {pooling}
   access: {access}
 )";
 
@@ -86,8 +82,13 @@ Words application_rules(const Cluster& cluster) {
   return out;
 }
 
-Words hba_rules(const Cluster& cluster) {
-  Words out = {"local all postgres peer", "local all,replication all scram-sha-256"};
+constexpr const char* local_rule = "local all,replication all scram-sha-256";
+
+// The rules of the cluster's own roles. No rule of the user comes before them, so that the user can't
+// lock out the members.
+Words member_rules(const Cluster& cluster) {
+  Words out = {"local all postgres peer",
+               cluster.user_rules_first ? local_replication_rule : local_rule};
   for (const auto& network : own_networks(cluster.addresses(&Machine::postgres)))
     out.push_back(fmt::format(
         "hostssl all,replication postgres,replicator,spilo_router {} scram-sha-256", network));
@@ -95,7 +96,12 @@ Words hba_rules(const Cluster& cluster) {
   for (const auto& network : cluster.clients)
     out.push_back(fmt::format("hostssl spilo_router spilo_proxy {} scram-sha-256", network));
   out.emplace_back("hostssl all spilo_proxy all reject");
+  return out;
+}
 
+Words hba_rules(const Cluster& cluster) {
+  auto out = member_rules(cluster);
+  if (cluster.user_rules_first) out.emplace_back(local_rule);
   for (auto& rule : application_rules(cluster)) out.push_back(std::move(rule));
   return out;
 }
@@ -166,20 +172,22 @@ bool suits_silence_timeout(const Cluster& cluster, const Value& settings) {
 
   auto document = node_document(cluster, cluster.machines.front(), {});
   spilo::json::merge_patch(document, settings);
-  const auto* first = document.find_path("bootstrap.dcs");
-  const auto config = first == nullptr ? std::nullopt : spilo::parse_dynamic_config(*first);
-  return config && config->synchronous_mode && config->fast_failover;
+  const auto config = expected_configuration(cluster, document);
+  return config.synchronous_mode && config.fast_failover;
+}
+
+spilo::DynamicConfig expected_configuration(const Cluster& cluster, const Value& node) {
+  const auto* given = node.find_path("bootstrap.dcs");
+  auto first = given != nullptr && given->is_object() ? *given : Value::object();
+  spilo::add_replication_defaults(first);
+  if (cluster.addresses(&Machine::postgres).size() > 2) spilo::add_default_strict_mode(first);
+  return spilo::parse_dynamic_config(first).value_or(spilo::DynamicConfig());
 }
 
 Value node_document(const Cluster& cluster, const Machine& machine, const Passwords& passwords) {
   const auto json = [](const char* name, const Value& value) {
     return std::pair(name, spilo::json::dump(value));
   };
-  // With two database machines, strict mode would stop all commits when one of them fails.
-  const bool strict = cluster.addresses(&Machine::postgres).size() > 2;
-  // A failover is faster than crash recovery. But the second of two machines would then commit alone
-  // until the first one is rewound, so a short recovery goes first there.
-  const std::int64_t start_timeout = strict ? 0 : 25;
 
   fmt::dynamic_format_arg_store<fmt::format_context> values;
   for (const auto& [name, text] :
@@ -189,8 +197,7 @@ Value node_document(const Cluster& cluster, const Machine& machine, const Passwo
         json("rest_address", with_port(machine.address, rest_port)),
         json("postgres_address", with_port(machine.address, postgres_port)),
         json("data_dir", bundled_data_dir(cluster.name)),
-        json("strict", strict),
-        json("start_timeout", start_timeout),
+        json("pooling", cluster.pooling),
         json("rest", passwords.rest),
         json("superuser", passwords.superuser),
         json("replication", passwords.replication),
@@ -209,8 +216,10 @@ Value node_document(const Cluster& cluster, const Machine& machine, const Passwo
   if (!machine.zone.empty()) document.set("site", machine.zone);
   if (const auto mode = suitable_cross_site(cluster); !mode.empty())
     spilo::json::merge_patch(document, nested(cross_site_key, mode));
+  // The leader would wait with strict mode until two standbys stream.
+  if (text_at(document, cross_site_key) == "remote_only")
+    spilo::json::merge_patch(document, nested("bootstrap.dcs.synchronous_mode_strict", true));
   if (cluster.store.empty()) document.set("etcd3", etcd_section(cluster));
-  if (!cluster.pooling) document.find("router")->set("pooling", false);
   if (cluster.repository.empty()) return document;
 
   auto backup = nested("repository", cluster.repository);
@@ -219,7 +228,10 @@ Value node_document(const Cluster& cluster, const Machine& machine, const Passwo
   return document.set("backup", std::move(backup));
 }
 
-void apply_settings(Value& document, const Value& settings, const std::string& path) {
+void apply_settings(const Cluster& cluster,
+                    Value& document,
+                    const Value& settings,
+                    const std::string& path) {
   auto merged = document;
   spilo::json::merge_patch(merged, settings);
 
@@ -240,12 +252,18 @@ void apply_settings(Value& document, const Value& settings, const std::string& p
         "{}: remove `site`. To change a zone, use `spilo-setup update DIRECTORY --zones NAME=ZONE`",
         path);
 
-  // The user's rules follow ours, so that they can't lock out the members.
-  for (const char* key : {"postgresql.pg_hba", "router.access"}) {
+  for (const auto& [key, kept] : {std::pair("postgresql.pg_hba", member_rules(cluster).size()),
+                                  std::pair("router.access", std::size_t{0})}) {
     auto rules = words_at(document, key);
-    for (auto& rule : words_at(settings, key)) rules.push_back(std::move(rule));
+    const auto own = words_at(settings, key);
+    rules.insert(cluster.user_rules_first ? rules.begin() + std::ptrdiff_t(kept) : rules.end(),
+                 own.begin(),
+                 own.end());
     spilo::json::merge_patch(merged, nested(key, list_of(rules)));
   }
+  // fit_to_machine() would take a missing key for `true`.
+  if (merged.find_path("router.pooling") == nullptr)
+    spilo::json::merge_patch(merged, nested("router.pooling", false));
   document = std::move(merged);
 }
 
@@ -277,6 +295,9 @@ Value fit_to_machine(const Value& document, const std::string& root) {
   const auto suggest = [&](const std::string& path, const Value& value) {
     if (document.find_path(path) == nullptr) spilo::json::merge_patch(out, nested(path, value));
   };
+
+  // Up to release 0.4, a bundle with the pooled ports had no such key.
+  suggest("router.pooling", true);
 
   const auto cluster = text_at(document, "scope");
   if (text_at(document, "postgresql.data_dir") == bundled_data_dir(cluster))
@@ -334,6 +355,7 @@ RouterPorts router_ports(const Value& node) {
   const int session = port("router.session_port", router_session_port);
   const int beside_session = session == router_session_port ? router_session_read_port : 0;
   const auto* router = node.find("router");
+  // A node's file lacks the key only if release 0.4 or earlier has written it, with pooling.
   const bool pooling =
       router == nullptr || router->get_bool("pooling", router->find("nodes") == nullptr);
   return {session,

@@ -1,6 +1,7 @@
 // Generates the file that a node's agent, router and backup service read.
 #pragma once
 
+#include "model/dynamic_config.hpp"
 #include "setup/cluster.hpp"
 #include "setup/secrets.hpp"
 
@@ -12,6 +13,9 @@ constexpr const char* node_ca = "/etc/spilo/ca.crt";
 constexpr const char* node_certificate = "/etc/spilo/node.pem";
 constexpr const char* application_script = "/etc/spilo/application.sql";
 
+// Only a node's file with Cluster::user_rules_first has this rule.
+constexpr const char* local_replication_rule = "local all,replication replicator scram-sha-256";
+
 std::string node_path(const std::string& machine);
 std::string node_text(const Value& document);
 
@@ -22,10 +26,15 @@ constexpr const char* silence_timeout_key = "bootstrap.dcs.silence_timeout";
 constexpr const char* usual_silence_timeout = "500ms";
 // Whether silence_timeout would work in a new cluster, and the user's settings do not choose a value.
 bool suits_silence_timeout(const Cluster& cluster, const Value& settings);
+// The configuration that a new cluster with this node's document has when all its machines run.
+spilo::DynamicConfig expected_configuration(const Cluster& cluster, const Value& node);
 
 Value node_document(const Cluster& cluster, const Machine& machine, const Passwords& passwords);
 // Merges the user's settings from the file `path` into a node's document.
-void apply_settings(Value& document, const Value& settings, const std::string& path);
+void apply_settings(const Cluster& cluster,
+                    Value& document,
+                    const Value& settings,
+                    const std::string& path);
 // Fails if spilod would refuse the document on any machine. Returns the warnings.
 Words check_node_document(const Value& document);
 // Adds the settings that depend on this machine, unless the document has them.

@@ -39,8 +39,15 @@ Words admitted_networks(const Words& rules, const std::string& users) {
   return out;
 }
 
-// Both lists begin with the database machines and the clients. The user's own rules follow.
+bool has_user_rules_first(const Value& node) {
+  return std::ranges::count(words_at(node, "postgresql.pg_hba"), local_replication_rule) > 0;
+}
+
 Words client_networks(const Value& node, std::size_t machines) {
+  if (has_user_rules_first(node))
+    return admitted_networks(words_at(node, "postgresql.pg_hba"), "spilo_proxy");
+
+  // Both lists begin with the database machines and the clients. The user's own rules follow.
   auto out = admitted_networks(words_at(node, "postgresql.pg_hba"), "all");
   const auto of_router = admitted_networks(words_at(node, "router.access"), "all");
   out.erase(std::ranges::mismatch(out, of_router).in1, out.end());
@@ -131,9 +138,10 @@ Value differences(const Value& installed, const Value& generated) {
 Value settings_between(const Value& generated, Value installed) {
   for (const char* key : rule_lists) {
     auto own = words_at(installed, key);
-    const auto usual = words_at(generated, key);
-    std::erase_if(own,
-                  [&](const std::string& rule) { return std::ranges::count(usual, rule) > 0; });
+    // The user's list can repeat a generated rule, such as before a `reject`.
+    for (const auto& rule : words_at(generated, key))
+      if (const auto last = std::find(own.rbegin(), own.rend(), rule); last != own.rend())
+        own.erase(std::next(last).base());
     spilo::json::merge_patch(installed, nested(key, own.empty() ? Value() : list_of(own)));
   }
   return differences(installed, generated);
@@ -170,7 +178,8 @@ Cluster cluster_of(const Value& node,
               .revision = record.revision,
               .former_cas = certificates_in(read_file(root + node_ca)),
               .pooling = router_ports(node).write != 0,
-              .silence_timeout = node.find_path(silence_timeout_key) != nullptr};
+              .silence_timeout = node.find_path(silence_timeout_key) != nullptr,
+              .user_rules_first = has_user_rules_first(node)};
   std::erase(out.names, record.address);
 
   Words members;

@@ -299,7 +299,7 @@ void Recovery::print_next_steps() const {
   if (config.get_bool("synchronous_mode_strict"))
     fmt::print(
         "Commits wait until the first standby streams. To commit on {} alone until then:\n"
-        "  {} edit-config -s synchronous_mode_strict=false\n",
+        "  {} edit-config -s synchronous_mode_strict=null\n",
         own_.name,
         ctl);
   fmt::print("Connect with the files from the directory `client`:\n");

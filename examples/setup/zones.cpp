@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <set>
 
-#include "model/dynamic_config.hpp"
 #include "setup/app_router.hpp"
+#include "setup/node_file.hpp"
 
 namespace setup {
 namespace {
@@ -114,9 +114,7 @@ Words zone_warnings(const Cluster& cluster,
                                             : "when you have installed the bundles"));
   if (zones_of(cluster).empty()) return out;
 
-  const auto* first = node.find_path("bootstrap.dcs");
-  const auto config = first == nullptr ? std::nullopt : spilo::parse_dynamic_config(*first);
-  warn_of_databases(out, cluster, config.value_or(spilo::DynamicConfig()));
+  warn_of_databases(out, cluster, expected_configuration(cluster, node));
   warn_of_etcd(out, cluster);
   return out;
 }

@@ -4,6 +4,8 @@ if(SPILO_BUILD_PROGRAMS)
     machine_test.cpp node_backups_test.cpp processes_test.cpp schedule_test.cpp restore_test.cpp tls_test.cpp wal_test.cpp wal_volume_test.cpp written_test.cpp
     LIBS spilo_appliance_core spilo_backup_core LABELS sanitized)
   target_compile_definitions(appliance_tests PRIVATE APPLIANCE_PAGE="${CMAKE_SOURCE_DIR}/examples/appliance/README.md")
+  add_test(NAME appliance_secrets COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/secrets_test.sh ${CMAKE_SOURCE_DIR})
+  set_tests_properties(appliance_secrets PROPERTIES LABELS unit)
 endif()
 # Tests of the image in real containers, which are made with kernel namespaces. The test `files` creates the files of the image, and the other tests
 # use them.

@@ -42,7 +42,7 @@ until_true 90 logged n1 'the first backup begins when the replicas have been cop
 kill "$(pgrep -P "$copy")" || true
 start_node n2 10.77.0.12
 until_true 90 at_least n1 1 'full '
-until_true 60 row n1 n2 'Replica.*streaming'
+until_true 60 row n1 n2 "$voter"
 ! logged n1 'archive command failed' || die "PostgreSQL tried to archive before the repository was prepared"
 until_true 90 at_least slow 1 'full '
 ! logged slow 'creating the cluster failed' || die "the repository was prepared before the cluster existed"
@@ -57,8 +57,9 @@ until_true 30 logged bad4 '/backups/demo can.t be read: .*CLONE_BACKUP_PASSPHRAS
 kill_container bad4 || true # it may have given up already
 
 say "a replica copies the leader although it can't read the repository"
+in_container n1 spiloctl edit-config --force -s synchronous_mode_strict=false >/dev/null # n3 does not stay
 start_node n3 10.77.0.24 BACKUP_PASSPHRASE=wrong
-until_true 60 row n1 n3 'Replica.*streaming'
+until_true 60 row n1 n3 "$voter"
 logged n3 '^warning: BACKUP_DIRECTORY: .* can.t be read' || die "no warning about the repository"
 stop_container n3
 
@@ -66,7 +67,7 @@ say "a leader is lost before it has archived its WAL" # its successor makes a ne
 start_node w1 10.77.0.31 SCOPE=wal
 until_true 90 at_least w1 1 'full '
 start_node w2 10.77.0.32 SCOPE=wal
-until_true 60 row w1 w2 'Replica.*streaming'
+until_true 60 row w1 w2 "$voter"
 chmod 500 "$BACKUPS"/wal/archive/main/*/ "$BACKUPS"/wal/archive/main/*/*/
 query w1 "CREATE TABLE changes AS SELECT 1 AS id"
 position=$(query w1 "SELECT pg_switch_wal()")
@@ -126,11 +127,11 @@ kill_container s1
 say "a leader that is lost in the middle of a backup"
 stop_container n2
 start_node n2 10.77.0.12 BACKUP_SCHEDULE_INCR="* * * * *"
-until_true 60 row n1 n2 'Replica.*streaming'
+until_true 60 row n1 n2 "$voter"
 stop_container n1
 until_true 30 row n2 n2 'Leader.*running'
 start_node n1 10.77.0.11 BACKUP_SCHEDULE_INCR="* * * * *"
-until_true 60 row n2 n1 'Replica.*streaming'
+until_true 60 row n2 n1 "$voter"
 before=$(grep -c 'incremental backup to .* begins' "$work/n2.log" || true)
 begins() { [ "$(grep -c 'incremental backup to .* begins' "$work/n2.log")" -gt "$before" ]; }
 until_true 90 begins
@@ -148,11 +149,14 @@ rm -rf "$work"/n?.volume
 from_replica=(WALG_BACKUP_FROM_REPLICA=true "BACKUP_SCHEDULE_INCR=* * * * *")
 start_node n1 10.77.0.11 "${from_replica[@]}"
 until_true 120 answers n1 "SELECT id FROM kept" 7 # the store still says that n1 leads, so only its answer counts
+# The archive can lack acknowledged commits, so the node waits for the README's command.
+is_named_leader() { answers n1 'SELECT pg_is_in_recovery()' f || in_container n1 spiloctl failover --candidate n1 --force; }
+until_true 120 is_named_leader
 
 say "a replica is made from the backup, and makes the next one"
 before=$(grep -c 'trying the next method' "$work/n2.log" || true)
 start_node n2 10.77.0.12 "${from_replica[@]}" WALE_BACKUP_THRESHOLD_PERCENTAGE=100000
-until_true 120 row n1 n2 'Replica.*streaming'
+until_true 120 row n1 n2 "$voter"
 [ "$(grep -c 'trying the next method' "$work/n2.log")" = "$before" ] || die "the replica was not made from the backup"
 until_true 150 logged n2 'the incremental backup is complete'
 
@@ -170,7 +174,7 @@ answers x1 "SELECT archived_count FROM pg_stat_archiver" 0 || die "WAL of anothe
 position=$(query n1 "SELECT pg_current_wal_lsn()")
 until answers x1 "SELECT pg_current_wal_lsn() > '$position'" t; do query x1 "SELECT txid_current(), pg_switch_wal()" >/dev/null; done
 start_node x2 10.77.0.18 NAMESPACE=other WAL_BUCKET_SCOPE_PREFIX= WALE_BACKUP_THRESHOLD_PERCENTAGE=100000
-until_true 90 row x1 x2 'Replica.*streaming'
+until_true 90 row x1 x2 "$voter"
 
 say "the successor of the lost leader has made a new backup"
 until_true 240 logged w2 'is missing in /backups/wal.*an earlier leader was lost'

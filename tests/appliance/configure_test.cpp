@@ -171,8 +171,8 @@ TEST_CASE("appliance: a variable, and what it makes of the configuration") {
        "SPILO_CONFIGURATION"},
       {{{"PATRONI_CONFIGURATION", "{scope: x}"}}, "scope", "x", "PATRONI_CONFIGURATION"},
       {{{"SPILO_CONFIGURATION", "postgresql:\nbootstrap:\n  dcs:\n"}},
-       "bootstrap.dcs.ttl",
-       "10",
+       "bootstrap.dcs.postgresql.parameters.wal_compression",
+       "on",
        "default"},
       {{{"SPILO_CONFIGURATION", "{postgresql: {pg_hba: [local all all peer]}}"},
         {"ALLOW_NOSSL", ""}},
@@ -412,6 +412,77 @@ TEST_CASE("appliance: access rules") {
   const auto tls = at(configure(with({{"ALLOW_NOSSL", ""}}), machine()), "postgresql.pg_hba");
   CHECK(tls.find("hostssl all all all md5") != tls.npos);
   CHECK(tls.find("\"host all all all") == tls.npos);
+}
+
+TEST_CASE("appliance: only a new cluster in a private network limits the superuser") {
+  const auto limits = [](const Environment& more, const Facts& facts) {
+    return at(configure(with(more), facts), "postgresql.pg_hba").find("all reject") !=
+           std::string::npos;
+  };
+  auto facts = machine();
+  for (const char* address : {"10.0.0.1", "172.31.0.1", "100.127.0.1", "fd00::1"})
+    CHECK(limits({{"POD_IP", address}}, facts));
+  for (const char* address : {"192.0.2.1", "172.32.0.1", "2001:db8::1", "db.example.org"})
+    CHECK(!limits({{"POD_IP", address}}, facts));
+
+  facts.data_major = 15;
+  facts.cluster_settings = *configure(with(), machine()).document.find_path("bootstrap.dcs");
+  CHECK(limits({}, facts));
+  facts.cluster_settings = spilo::json::Value().set("ttl", 10);
+  CHECK(!limits({}, facts));
+}
+
+TEST_CASE("appliance: a new cluster requires channel binding, if its logins allow that") {
+  const std::string key = "bootstrap.dcs.postgresql.channel_binding";
+  const auto with_section = [&](const std::string& text) {
+    return at(configure(with({{"SPILO_CONFIGURATION", "postgresql: " + text}}), machine()), key);
+  };
+  CHECK(with_section("{}") == "require");
+  CHECK(with_section("{pg_hba: [host all all 127.0.0.1/32 trust, host all all all md5]}") ==
+        "require");
+  for (const char* text : {"{pg_hba: [hostssl replication all 10.0.0.0/8 cert]}",
+                           "{parameters: {ssl: 'off'}}",
+                           "{parameters: {password_encryption: md5}}",
+                           "{authentication: {replication: {sslmode: disable}}}"})
+    CHECK(with_section(text) == "(none)");
+  CHECK(at(configure(with({{"STANDBY_HOST", "db"}}), machine()), key) == "(none)");
+
+  auto facts = machine();
+  facts.data_major = 15;
+  CHECK(at(configure(with(), facts), key) == "(none)");
+}
+
+TEST_CASE("appliance: all nodes derive the same REST login, unless the user protects the port") {
+  const auto password = [](const Environment& more) {
+    return at(configure(with(more), machine()), "restapi.authentication.password");
+  };
+  const std::string of_one = "b88d6a13b22d94ba60f0e73bdc9f2fd4";
+  CHECK(password({}) == of_one);
+  CHECK(password({{"HOSTNAME", "n2"}, {"PGPASSWORD_STANDBY", "other"}}) == of_one);
+  CHECK(password({{"PATRONI_SUPERUSER_PASSWORD", "other"}}) != of_one);
+  CHECK(password({{"PATRONI_RESTAPI_USERNAME", "u"}, {"PATRONI_RESTAPI_PASSWORD", "p"}}) == "p");
+  CHECK(password({{"RESTAPI_LOGIN", "false"}}) == "(none)");
+  CHECK(password({{"PATRONI_RESTAPI_ALLOWLIST", "10.0.0.0/8"}}) == "(none)");
+  CHECK(password({{"PATRONI_RESTAPI_ALLOWLIST", "10.0.0.0/8"}, {"RESTAPI_LOGIN", "true"}}) ==
+        of_one);
+  CHECK(shown(configure(with(), machine())).find(of_one) == std::string::npos);
+}
+
+TEST_CASE("appliance: a cluster of an earlier image logs no values, unless the user asks for it") {
+  auto facts = machine();
+  facts.data_major = 15;
+  facts.cluster_settings = *spilo::json::parse(R"({"postgresql": {"parameters":
+      {"log_min_duration_statement": 500, "log_lock_waits": "on", "log_temp_files": 1024}}})");
+  const auto own = [&](const std::string& name, const Environment& more = {}) {
+    return at(configure(with(more), facts), "postgresql.parameters." + name);
+  };
+  CHECK(own("log_min_duration_statement") == "-1");
+  CHECK(own("log_lock_waits") == "off");
+  CHECK(own("log_temp_files") == "(none)");
+  CHECK(own("log_lock_waits",
+            {{"SPILO_CONFIGURATION", "postgresql: {parameters: {log_lock_waits: 'on'}}"}}) == "on");
+  facts.cluster_settings.set("x-image-defaults", 2);
+  CHECK(own("log_min_duration_statement") == "(none)");
 }
 
 TEST_CASE("appliance: the cluster's pg_hba gets those lines of the agent that it lacks") {

@@ -35,6 +35,8 @@ until_true() { # until_true SECONDS COMMAND…
 }
 say() { echo "== $* (${SECONDS} s)"; }
 
+voter='Quorum Standby.*streaming' # for `row`: a replica that a failover can elect
+
 # The first argument of each function below is the name of a container.
 ended() { ! kill -0 "$(cat "$work/$1.pid")"; }
 logged() { grep -qE "$2" "$work/$1.log"; }

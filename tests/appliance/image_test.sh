@@ -61,12 +61,17 @@ start_member() { if [ "$1" = n1 ]; then start_node n1 10.77.0.11 1000730001:0; e
 start_member n1
 start_member n2
 both() { { row n1 n1 "$1" && row n1 n2 "$2"; } || { row n1 n2 "$1" && row n1 n1 "$2"; }; }
-until_true 120 both 'Leader.*running' 'Replica.*streaming'
+until_true 120 both 'Leader.*running' "$voter"
 PGPASSWORD=$password psql -h 10.77.0.11 -U postgres -Atc 'SHOW server_encoding' | grep >/dev/null -x UTF8 || die "the password does not work"
 grep -q 'database system is ready' "$work/n1.log" || die "the server's log is not in the container's output"
 grep -q "^job 'psql .*' " "$work/n1.log" || die "the job did not run"
 in_container n2 patronictl list | grep >/dev/null Leader || die "patronictl needs arguments"
 grep -q '^on_start .* demo$' "$work/n1.volume/callbacks" || die "the callback did not run"
+
+say "the defaults leave no door open"
+for node in n1 n2; do query "$node" 'SHOW primary_conninfo'; done | grep >/dev/null channel_binding=require || die "the replica verifies no server"
+in_container n1 spiloctl doctor --accept guard-priority,store-members,store-version,store-open,wal-archive ||
+  die "doctor finds more than the faults of this test's machine and store"
 
 say "a stop hands the lead over within the grace period"
 old=n1 new=n2 address=10.77.0.12
@@ -100,7 +105,7 @@ say "the stopped node starts again, and another node with the name of the leader
 start_member "$old"
 start_container twin 10.77.0.21 101:103 "$image" HOSTNAME="$new" SCOPE=demo ETCD3_HOSTS=10.77.0.3:2379 PGPASSWORD_SUPERUSER="$password" \
   PGPASSWORD_STANDBY=b
-until_true 120 row "$new" "$old" 'Replica.*streaming'
+until_true 120 row "$new" "$old" "$voter"
 until_true 60 ended twin
 row "$new" "$new" 'Leader.*running' >/dev/null || die "$new does not lead any more"
 
@@ -112,17 +117,17 @@ for node in copy site; do in_container "$node" psql -d app -Atc 'SELECT id FROM 
 say "a leader with a commit that its successor lacks is rewound"
 for node in copy site; do kill_container "$node"; done
 in_container "$new" kill -STOP "$(query "$new" "SELECT pid FROM pg_stat_replication WHERE application_name = '$old'")"
-query "$new" "CREATE TABLE lost AS SELECT 1 AS id"
+query "$new" "SET synchronous_commit = local; CREATE TABLE lost AS SELECT 1 AS id"
 kill_container "$new"
 until_true 90 row "$old" "$old" 'Leader.*running'
 start_member "$new"
-until_true 120 row "$old" "$new" 'Replica.*streaming'
+until_true 120 row "$old" "$new" "$voter"
 answers "$new" "SELECT to_regclass('lost') IS NULL" t || die "$new still has its commit"
 grep -qs 'BACKUP METHOD: pg_rewind' "$work/$new.volume"/pgroot/data/backup_label* || die "$new was not rewound"
 ! logged "$new" 'no copy is kept|: not found' || die "the files that undo the rewind were not kept"
 
 say "the volume of the Spilo image is a cluster"
-until_true 120 row old1 old2 'Replica.*streaming'
+until_true 120 row old1 old2 streaming
 for node in old1 old2; do
   found=$(in_container "$node" psql -Atc "SELECT count(*), min(text) <> '', current_setting('max_connections') FROM kept")
   [ "$found" = '100000|t|150' ] || die "$node has $found"

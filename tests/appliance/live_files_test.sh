@@ -105,7 +105,7 @@ answers n1 "SELECT rolsuper FROM pg_authid WHERE rolname = 'ops'" f || die "an a
 cp "$work/safe" "$files/declarations"
 
 say "a password, a certificate and a parameter change without a restart"
-until_true 120 row n1 n2 'Replica.*streaming'
+until_true 120 row n1 n2 "$voter"
 started=$(query n1 'SELECT pg_postmaster_start_time()')
 sed -i 's/ pageinspect,//' "$files/declarations"
 echo secret-second >"$files/shop"
@@ -141,7 +141,7 @@ start_node 2
 until_true 120 answers n2 "SELECT status FROM pg_stat_wal_receiver" streaming
 
 say "a new leader sets the password that the old one has missed, and a removed declaration drops nothing"
-until_true 60 row n1 n2 'Replica.*streaming'
+until_true 60 row n1 n2 "$voter"
 stop_node n1
 echo 'roles: {shop: {password_file: /run/shop}}' >"$files/declarations"
 publish

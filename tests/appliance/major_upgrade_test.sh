@@ -26,7 +26,7 @@ start_etcd
 start_node() { # start_node NAME ADDRESS VARIABLE=VALUE…
   start_container "$1" "$2" "$user" "$image" SCOPE=demo ETCD3_HOSTS=10.77.0.3:2379 PGPASSWORD_SUPERUSER=a PGPASSWORD_STANDBY=b \
     BACKUP_DIRECTORY=/backups WALE_BACKUP_THRESHOLD_PERCENTAGE=100000 \
-    SPILO_CONFIGURATION='{bootstrap: {dcs: {ttl: 30, retry_timeout: 10}}, postgresql: {parameters: {shared_preload_libraries: pg_stat_statements}}}' \
+    SPILO_CONFIGURATION='{bootstrap: {dcs: {ttl: 30, retry_timeout: 10, synchronous_mode_strict: false}}, postgresql: {parameters: {shared_preload_libraries: pg_stat_statements}}}' \
     "${@:3}"
 }
 runs() { answers "$1" "SELECT current_setting('server_version_num')::int / 10000" "$2"; } # runs NAME MAJOR
@@ -41,7 +41,7 @@ say "a cluster of PostgreSQL $old with a backup; n2 would choose $new"
 start_node n1 10.77.0.11 "PGVERSION=$old" 'CRONTAB=["* * * * * pg_dump --version"]'
 until_true 180 at_least n1 1 'full '
 start_node n2 10.77.0.12
-until_true 120 row n1 n2 'Replica.*streaming'
+until_true 120 row n1 n2 "$voter"
 runs n2 "$old" || die "n2 does not run the version of its data"
 query n1 "CREATE TABLE rows (id uuid PRIMARY KEY DEFAULT gen_random_uuid()); CREATE TABLE marks AS SELECT 'before' AS name"
 moment=$(query n1 "SELECT clock_timestamp()")
@@ -69,7 +69,7 @@ for node in n1 n2; do runs "$node" "$new" || die "$node does not run PostgreSQL 
 say "the archive goes on; while the repository has only the old backup, a new node copies the leader"
 archive_all n1
 start_node n3 10.77.0.13 "PGVERSION=$old"
-until_true 120 row n1 n3 'Replica.*streaming'
+until_true 120 row n1 n3 "$voter"
 logged n3 'no backup of the present data' || die "the new node did not refuse the old backup"
 kill_container n3
 
@@ -86,7 +86,7 @@ until_true 180 row c1 c1 'Leader.*running'
 answers c1 "SELECT string_agg(name, ' ' ORDER BY name) FROM marks" "after before" || die "the clone lacks a row"
 [ -z "$(comm -23 <(sort "$work/confirmed") <(query c1 "SELECT id FROM rows" | sort))" ] || die "the clone lacks confirmed rows"
 start_node c2 10.77.0.22 SCOPE=late "PGVERSION=$old" BACKUP_DIRECTORY=
-until_true 120 row c1 c2 'Replica.*streaming'
+until_true 120 row c1 c2 "$voter"
 kill_container c2
 kill_container c1
 
@@ -99,7 +99,7 @@ kill_container c3
 
 say "a new node with the old PGVERSION is made from the new backup"
 start_node n4 10.77.0.14 "PGVERSION=$old"
-until_true 120 row n1 n4 'Replica.*streaming'
+until_true 120 row n1 n4 "$voter"
 ! logged n4 'trying the next method' || die "the replica was not made from the backup"
 kill_container n4
 

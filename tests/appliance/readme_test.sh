@@ -5,9 +5,13 @@ set -euo pipefail
 # shellcheck source=podman.sh
 source "$1/tests/appliance/podman.sh"
 load_images
-cd "$1"
+# The commands write beside the compose file, so they run in a copy.
+mkdir -p "$work/source/examples/appliance"
+cp "$appliance"/{README.md,compose.yaml,haproxy.cfg,secrets.sh} "$work/source/examples/appliance"
+cd "$work/source"
+appliance=$PWD/examples/appliance
 page=$appliance/README.md
-export DOCKER_HOST=unix://$work/podman.sock PGCONNECT_TIMEOUT=20 PGPASSWORD=change-me
+export DOCKER_HOST=unix://$work/podman.sock PGCONNECT_TIMEOUT=20
 podman system service --time 0 "$DOCKER_HOST" >"$work/service.log" 2>&1 &
 until_true 30 test -S "$work/podman.sock"
 printf '#!/bin/sh\n[ "$1" = compose ] || exec podman "$@"\nshift\nexec docker-compose "$@"\n' | install -D /dev/stdin "$work/bin/docker"
@@ -36,9 +40,11 @@ inside() { podman exec -i "$(id_of "$1")" "${@:2}"; }
 
 say "three nodes, etcd and HAProxy"
 line 'build\.sh$' >/dev/null # see build_test.sh
-run ROUTER_PASSWORD examples/appliance/.env "$work/env"
+run 'secrets\.sh$'
+secret() { sed -n "s/^$1=//p" "$appliance/.env"; }
+PGPASSWORD=$(secret PGPASSWORD_SUPERUSER)
 # The router starts later, so that the test also adds it to running nodes.
-while read -r setting; do export "${setting?}"; done < <(grep ^ROUTER_ "$work/env")
+export PGPASSWORD COMPOSE_PROFILES=""
 # podman leaves the health checks to timers of systemd. This loop takes their place.
 while :; do
   for container in $(podman ps -q --filter health=starting); do podman healthcheck run "$container" || true; done
@@ -61,13 +67,14 @@ say "the compose file can be left running"
 ! PGCONNECT_TIMEOUT=2 pg_isready -q -h 10.77.0.1 -p 5000 || die "the superuser is published on more than 127.0.0.1"
 is 256MB primary 'SHOW shared_buffers' || die "the nodes have no limit of memory"
 shown etcd '{{.Config.Cmd}}' | grep >/dev/null auto-compaction-retention || die "etcd does not compact"
+until_true 120 inside n1 spiloctl doctor --accept guard-priority,store-members,store-version </dev/null
 
 say "the declarations of the compose file"
-until_true 60 env PGPASSWORD=change-me-three psql -h localhost -p 5000 -U shop -Xc 'TABLE orders'
+until_true 60 env PGPASSWORD="$(secret SHOP_PASSWORD)" psql -h localhost -p 5000 -U shop -Xc 'TABLE orders'
 
 say "the router"
-env "$(grep ^COMPOSE_ "$work/env")" docker compose -f "$appliance/compose.yaml" up -d router
-as_shop() { PGPASSWORD=change-me-three eval "$(line "-p $1 -U shop$") -XAtc 'SELECT pg_is_in_recovery()'"; }
+COMPOSE_PROFILES=$(secret COMPOSE_PROFILES) docker compose -f "$appliance/compose.yaml" up -d router
+as_shop() { PGPASSWORD=$(secret SHOP_PASSWORD) eval "$(line "-p $1 -U shop$") -XAtc 'SELECT pg_is_in_recovery()'"; }
 until_true 60 is f as_shop 6434
 until_true 60 is t as_shop 6435
 ! inside router pgrep pgbouncer </dev/null || die "the router runs PgBouncer"

@@ -35,7 +35,7 @@ say "so have a copy of the leader, a restored replica and a clone of the running
 start_node 2 WALE_BACKUP_THRESHOLD_PERCENTAGE=0
 start_node 3 WALE_BACKUP_THRESHOLD_PERCENTAGE=100000
 start_node 4 SCOPE=copy CLONE_METHOD=CLONE_WITH_BASEBACKUP CLONE_HOST=10.77.0.11 CLONE_USER=standby CLONE_PASSWORD=b
-for node in n2 n3; do until_true 120 row n1 "$node" 'Replica.*streaming'; done
+for node in n2 n3; do until_true 120 row n1 "$node" "$voter"; done
 until_true 120 row n4 n4 'Leader.*running'
 ! logged n3 'trying the next method' || die "n3 was not made from the backup"
 for node in n2 n3 n4; do wal_is_apart "$node"; done
@@ -43,18 +43,19 @@ lose n4
 
 say "a replica is copied again, and another one loses its WAL volume"
 in_container n1 spiloctl reinit demo n3 --force --wait >/dev/null || die "n3 was not copied again"
-until_true 120 row n1 n3 'Replica.*streaming'
+until_true 120 row n1 n3 "$voter"
 wal_is_apart n3
 stop_container n3 || true
 until_true 30 ended n3
 rm -rf "$work"/n3.{wal,log}
 start_node 3
 until_true 60 logged n3 'pg_wal'
-until_true 60 row n1 n3 Replica
+until_true 60 row n1 n3 '(Replica|Standby)'
 in_container n1 spiloctl reinit demo n3 --force --wait >/dev/null || die "n3 was not copied again"
 until_true 120 answers n3 'SELECT status FROM pg_stat_wal_receiver' streaming
 wal_is_apart n3
 lose n3
+in_container n1 spiloctl edit-config --force -s synchronous_mode_strict=false >/dev/null # n1 must also commit alone
 
 say "existing data get the second volume at a restart"
 lose n2
@@ -91,7 +92,7 @@ for round in 2 3; do
 done
 start_node 2 NAMESPACE=round3 "${in_place[@]}" WALE_BACKUP_THRESHOLD_PERCENTAGE=100000
 until_true 120 answers n2 'TABLE precious' 3
-until_true 60 row n1 n2 'Replica.*streaming'
+until_true 60 row n1 n2 "$voter"
 lose n2
 
 say "with a suffix it begins empty, and keeps the backups"

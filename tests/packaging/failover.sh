@@ -20,7 +20,6 @@ done
 cat >>"$WORK/n1.yml" <<YAML
 router:
   access: [host all all 127.0.0.1/32 scram-sha-256]
-  pooling: false
   session_port: $router_port
   status_listen: 127.0.0.1:$status_port
   run_dir: $WORK/router

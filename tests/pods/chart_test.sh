@@ -90,19 +90,21 @@ shows files.yaml roles.gone=null '\"roles\":{}'
 shows roles.yaml roles.shop.login=true "immutable: true"
 shows roles.yaml "roles.O'Neil x.login=true" '"name":"db-role-o-neil-x"' "\"user\":\"$(printf "O'Neil x" | base64)\""
 
-say "the pooled ports are a choice; without a cluster, Helm can't tell that a release lacks them"
+say "the pooled ports are a choice"
 routed() { "$helm" template db "$chart" --set "router.enabled=true,networkPolicy.enabled=true,roles.shop.login=true,$1"; }
-objects=$(routed router.pooling=false,router.settings.pool_size=5,router.service.nodePort=30000)
+objects=$(routed router.settings.pool_size=5,router.service.nodePort=30000)
 for text in '\"pooling\": false' '"nodePort":30000,"port":6434' '{port: 6435}' 'containerPort: 6434' router-read-uri; do
   [[ $objects = *"$text"* ]] || die "a router without pooling lacks $text: $objects"
 done
 ! grep -E '\b643[23]\b|router-transaction-uri' <<<"$objects" || die "a pooled port is left"
-for values in router.pooling=true nodes=3; do
-  objects=$(routed "$values,router.service.nodePort=30000")
-  for text in '"nodePort":30000,"port":6432' '{port: 6433}' '{port: 6434}' router-transaction-uri; do
-    [[ $objects = *"$text"* && $objects != *pooling* ]] || die "$values does not give $text: $objects"
-  done
+objects=$(routed router.pooling=true,router.service.nodePort=30000)
+for text in '\"pooling\": true' '"nodePort":30000,"port":6432' '{port: 6433}' '{port: 6434}' router-transaction-uri; do
+  [[ $objects = *"$text"* ]] || die "a router with pooling lacks $text: $objects"
 done
+
+say "the nodes and the rollout derive the same login"
+shows nodes.yaml nodes=3 '{name: RESTAPI_LOGIN, value: "true"}'
+shows rollout.yaml passwordSecret=own 'secretRef: {name: "own"}'
 
 shows rollout.yaml nodes=3 'serviceAccountName: db.spilo-check' # Helm would delete the account db-check of another release
 

@@ -36,11 +36,11 @@ rolls_in_order kubectl_apply env.NOTE=second
 rolls_in_order kubectl_apply env.NOTE=first
 
 say "a StatefulSet that is refused keeps the settings from being written"
-values=env.NOTE=first,synchronousMode=quorum,volume.size=5Gi
+values=env.NOTE=first,synchronousMode=false,volume.size=5Gi
 ! render $values | k apply -f - &>/dev/null || die "a smaller volume was accepted"
 ! succeeds "$(render $values | job check)" || die "the check has passed"
 await 120 job_says "does not have the values of this Job"
-same "synchronous_mode" "$(setting synchronous_mode)" null
+same "synchronous_mode" "$(setting synchronous_mode)" quorum
 
 say "Argo CD's order finishes pending restarts, and expands the claims"
 kubectl patch storageclass local -p '{"allowVolumeExpansion": true}' >/dev/null

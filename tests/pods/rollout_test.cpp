@@ -42,6 +42,18 @@ State cluster(const char* leader, const char* first, const char* second) {
   return out;
 }
 
+TEST_CASE("fewer than three nodes end only the strict mode that the leader has chosen") {
+  const auto by_default = parsed(R"({"synchronous_mode_strict": true, "strict_by_default": true})");
+  auto plan = plan_with({});
+  CHECK(without_default_strict_mode(by_default, plan) == parsed(R"({"strict_by_default": true})"));
+  CHECK(!without_default_strict_mode(parsed(R"({"strict_by_default": true})"), plan));
+  CHECK(!without_default_strict_mode(parsed(R"({"synchronous_mode_strict": true})"), plan));
+  CHECK(!without_default_strict_mode(by_default,
+                                     plan_with({}, R"({"synchronous_mode_strict": true})")));
+  plan.nodes = 3;
+  CHECK(!without_default_strict_mode(by_default, plan));
+}
+
 TEST_CASE("a plan needs its fields") {
   const auto plan = parse_plan(R"({"id":"a","name":"db","nodes":2,"timeout":9,"settings":{}})");
   CHECK(plan.keeps("db-1"));

@@ -139,6 +139,7 @@ single_node() {
   local good
   upgrade --set nodes=1,parameters.max_connections=110
   same "max_connections" "$(query "SHOW max_connections")" 110
+  same "strict mode" "$(setting synchronous_mode_strict)" null
   good=$(revision)
   start_upgrade --set image=broken:1
   await 300 crashes

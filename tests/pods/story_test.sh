@@ -17,6 +17,8 @@ recovers() { [ "$(k exec db-0 -- env "PGPASSWORD=$password" psql -h "$1.$namespa
 await 60 recovers db f
 await 60 recovers db-replicas t
 same "evictions that the budget allows" "$(field pdb/db .status.disruptionsAllowed)" 1
+await 60 answers "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'" 2
+await 60 k exec db-0 -- spiloctl doctor --accept guard-priority,wal-archive
 start_client
 
 say "an upgrade changes settings and parameters, and restarts all Pods"

@@ -15,7 +15,7 @@ namespace {
 
 Settings router_settings(const std::string& document, const Values& variables = {}) {
   return parse_settings({"postgresql: {authentication: {router: {password: secret}}}\n"
-                         "router: {access: ['host all all all md5']}",
+                         "router: {pooling: true, access: ['host all all all md5']}",
                          document},
                         variables);
 }
@@ -41,6 +41,19 @@ TEST_CASE("router: variables override the file") {
   CHECK(settings.pgbouncer == Values{{"verbose", "1"}, {"server_lifetime", "5"}});
 }
 
+TEST_CASE("router: only `pooling: true` opens the pooled ports") {
+  const Values needed = {{"SPILO_ROUTER_PASSWORD", "p"},
+                         {"SPILO_ROUTER_ACCESS", "local all all md5"}};
+  const std::map<Service, int> sessions = {{Service::session, 6434}, {Service::session_read, 6435}};
+  CHECK(parse_settings({}, needed).place.ports == sessions);
+  CHECK(parse_settings({}, needed).warning.empty());
+
+  const auto with_port = parse_settings({"router: {write_port: 7432}"}, needed);
+  CHECK(with_port.place.ports == sessions);
+  CHECK(with_port.warning.starts_with("router.write_port has no effect"));
+  CHECK(parse_settings({"router: {pooling: true}"}, needed).place.ports.size() == 4);
+}
+
 TEST_CASE("router: its zone is the top-level setting site") {
   CHECK(router_settings("{}", {}).policy.zone.empty());
   CHECK(router_settings("site: a", {{"PATRONI_SITE", ""}}).policy.zone == "a");
@@ -53,7 +66,8 @@ TEST_CASE("router: its zone is the top-level setting site") {
 TEST_CASE("router: without a store, it has the role proxy and knows no secrets") {
   const std::string file =
       "{scope: demo, postgresql: {authentication: {proxy: {password: p, sslrootcert: /ca}}},"
-      " router: {nodes: ['https://[::1]:8008/patroni'], access: [local all all password]}}";
+      " router: {pooling: false, nodes: ['https://[::1]:8008/patroni'], access: [local all all "
+      "password]}}";
   const auto settings = router_settings(file, {{"SPILO_PROXY_PASSWORD", "q"}});
   CHECK(settings.nodes == std::vector<std::string>{"https://[::1]:8008"});
   CHECK(settings.nodes_cafile == "/ca");

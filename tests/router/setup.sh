@@ -54,6 +54,7 @@ router:
   - hostssl postgres all all scram-sha-256
   certfile: $WORK/router.crt
   keyfile: $WORK/router.key
+  pooling: true
   pool_size: 4
   max_lag: 1MB
   shutdown_timeout: 600
@@ -88,6 +89,7 @@ router_start() { # router_start N [NODE]: on the host of the clients, or on that
     [ -z "${BY_URL:-}" ] || file=(-d "etcd3://127.0.0.1:$STORE_PORT" --scope demo) store=()
     settings+=(LISTEN=127.0.0.2 STATUS_LISTEN=127.0.0.2:8009 PASSWORD=seKret-of-router SSLMODE=verify-ca "SSLROOTCERT=$WORK/ca.crt"
       "CERTFILE=$WORK/router.crt" "KEYFILE=$WORK/router.key" POOL_SIZE=4 MAX_LAG=1MB
+      "POOLING=${SPILO_ROUTER_POOLING:-true}"
       'ACCESS=hostssl all barred 127.9.9.9/8 reject; hostssl postgres all all scram-sha-256')
   fi
   [ $# = 1 ] || place=(on_node_host "$2") settings+=('LISTEN=*' 'STATUS_LISTEN=*:8009')

@@ -38,9 +38,6 @@ test_bundles() {
   "${verify[@]}" -purpose sslclient -verify_ip 10.0.0.4 demo/bundles/w/etc/spilo-etcd/node.pem
   ! "${verify[@]}" -verify_ip 10.0.0.2 demo/bundles/n1/etc/spilo/node.pem 2>/dev/null || die "n1 can pose as n2"
 
-  has demo/bundles/n1/$node 'synchronous_mode_strict: true'
-  has demo/bundles/n1/$node 'primary_start_timeout: 0'
-  has demo/bundles/n1/$node 'primary_response_timeout: 25'
   has demo/bundles/n1/bundle.yml spilo-backup@n1
   lacks demo/bundles/n3/bundle.yml spilo-etcd # an even number of members would tolerate no further failure
 }
@@ -69,7 +66,7 @@ test_app_router() {
 
   refuses "can't also be an application's machine" install demo/bundles/n1 --root root
   setup create demo "${three[@]}" --directory other --pooling
-  lacks other/bundles/n1 pooling
+  has other/bundles/n1/$node 'pooling: true'
   refuses 'with another CA' install other/bundles/app_router --root root
   echo 'router: {session_port: 0}' >demo/settings.app_router.yml
   refuses 'need router.session_port' update demo
@@ -142,8 +139,6 @@ test_settings() {
   setup create demo "${three[@]:0:2}" --settings own.yml
   cmp own.yml demo/settings.yml
   has demo/bundles/n1/$node 'token_file: /etc/spilo/token'
-  has demo/bundles/n1/$node 'synchronous_mode_strict: false'
-  has demo/bundles/n1/$node 'primary_start_timeout: 25'
   lacks demo/bundles etcd3
 
   echo "postgresql: {parameters: {application_name: '010'}, pg_hba: [host all all 10.9.0.0/16 md5]}" >>demo/settings.yml
@@ -170,6 +165,66 @@ test_settings() {
   refuses_settings 'second cluster' 'namespace: /other/'
   refuses_settings 'keeps the store' 'etcd3: {host: 10.0.0.9}'
   refuses_settings 'list of texts' 'postgresql: {pg_hba: trust}'
+}
+
+# in_order FILE TEXT…: each text is in a line after that of the text before it.
+in_order() {
+  local text rest
+  rest=$(<"$1")
+  for text in "${@:2}"; do
+    [[ $rest = *"$text"* ]] || die "$1 lacks '$text' in its place: $(<"$1")"
+    rest=${rest#*"$text"}
+  done
+}
+write_rules() {
+  cat >demo/settings.yml <<'END'
+postgresql:
+  pg_hba:
+  - local all guest reject
+  - hostssl all contractor 10.9.0.0/16 reject
+  - hostssl all all 10.0.0.0/8 scram-sha-256
+  - hostssl all +staff 172.16.0.0/12 ldap ldapbindpasswd=seKret
+  - hostssl all all 172.16.0.0/12 reject
+END
+  echo 'postgresql: {pg_hba: [hostssl all reports all reject]}' >demo/settings.n1.yml
+  echo 'router: {access: [host all guest 127.0.0.1/32 reject]}' >demo/settings.app_router.yml
+}
+
+test_access_rules() {
+  setup create demo "${three[@]}"
+  write_rules
+  setup update demo
+  says "can evade 'hostssl all all 172.16.0.0/12 reject'"
+  in_order demo/bundles/n1/$node 'spilo_proxy all reject' reports guest contractor +staff \
+    'local all,replication all' 'hostssl all all 10.0.0.1/32' \
+    access: 'contractor 10.9.0.0/16 reject' 'hostssl all all 10.0.0.1/32'
+  in_order demo/bundles/app_router/etc/spilo/app_router.yml guest 'host all all'
+
+  mkdir root
+  setup install demo/bundles/n1 --root root
+  setup rebuild again --root root
+  rules() { grep -E '^ *- .?(local|host)' "$1/bundles/n1/$node"; }
+  diff <(rules demo) <(rules again)
+}
+
+test_access_rules_of_earlier_release() {
+  setup create demo "${three[@]}"
+  sed -i /user_rules_first/d demo/cluster.yml
+  write_rules
+  setup update demo </dev/null
+  says 'settings.n1.yml, postgresql.pg_hba: hostssl all reports all reject'
+  says 'settings.app_router.yml, router.access: host all guest'
+  says --my-rules-first
+  lacks "$work/out" seKret
+  in_order demo/bundles/n1/$node 'hostssl all all fc00::/7' contractor reports
+  cp -r demo flag
+  setup update flag --my-rules-first
+  in_order flag/bundles/n1/$node reports contractor 'hostssl all all fc00::/7'
+
+  script -qec 'spilo-setup update demo' /dev/null <<<n >"$work/out"
+  has demo/cluster.yml 'user_rules_first: false'
+  script -qec 'spilo-setup update demo' /dev/null <<<y >"$work/out"
+  cmp {demo,flag}/bundles/n1/$node
 }
 
 test_router_ports() {
@@ -208,6 +263,9 @@ test_machines() {
   setup remove demo n4
   [ ! -e demo/bundles/n4 ]
   refuses 'etcd needs three machines' remove demo n3
+  setup add demo --etcd-only w=10.0.0.6
+  setup remove demo n3
+  says synchronous_mode_strict=null
 }
 
 test_renewal() {
@@ -374,6 +432,7 @@ test_zones() {
   lacks "$work/out" warning
   has demo/bundles/n1/$node 'site: a'
   has demo/bundles/n1/$node 'synchronous_cross_site: remote_only'
+  has demo/bundles/n1/$node 'synchronous_mode_strict: true'
   has demo/bundles/app_router@b/etc/spilo/app_router.yml 'site: b'
   lacks demo/bundles/app_router/etc site:
   [ "$(cd demo/bundles && echo */etc/spilo-etcd)" = "$(echo n{1,3,5}/etc/spilo-etcd)" ]

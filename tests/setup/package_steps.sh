@@ -105,7 +105,10 @@ step_released_package() {
     # The old libraries can go.
     rm -f "machine$n"/usr/lib/*/lib{boost_json,boost_url,fmt,yaml-cpp,zookeeper_st}.so*
     on $n systemctl daemon-reload
-    on $n systemctl restart spilod@n$n spilo-backup@n$n spilo-router@n$n
+    on $n systemctl restart spilod@n$n spilo-backup@n$n
+    copy_bundle $n "n$n"
+    on $n spilo-setup install "n$n" --wait 0 # writes `pooling: true`
+    on $n systemctl restart spilo-router@n$n
   done
   ctl resume --wait
   healthy

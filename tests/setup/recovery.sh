@@ -38,9 +38,10 @@ end_writer() {
   rm acks
 }
 
+has_setting() { ctl show-config >config && grep -x "$1" config; }
 is_strict() {
-  ctl show-config | tee config | grep -x 'synchronous_mode: quorum'
-  grep -x 'synchronous_mode_strict: true' config
+  soon has_setting 'synchronous_mode_strict: true'
+  grep -x 'synchronous_mode: quorum' config
 }
 install_new() { # install_new N…
   local n

@@ -28,7 +28,10 @@ step_released() {
       on $n sh -c "cat >/usr/bin/$program.new && chmod 755 /usr/bin/$program.new" <"$new/$program"
       on $n mv "/usr/bin/$program"{.new,}
     done
-    on $n systemctl restart spilod@n$n spilo-backup@n$n spilo-router@n$n
+    on $n systemctl restart spilod@n$n spilo-backup@n$n
+    copy_bundle $n "n$n"
+    on $n spilo-setup install "n$n" --wait 0 # writes `pooling: true`
+    on $n systemctl restart spilo-router@n$n
   done
   ctl resume --wait
   healthy

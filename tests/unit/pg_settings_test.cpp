@@ -132,6 +132,16 @@ TEST_CASE("settings: what counts in one role only") {
   CHECK_FALSE(effective_settings(options, DynamicConfig{}, 15, "replica").parameter("jit"));
 }
 
+TEST_CASE("settings: the cluster can require channel binding, unless the account differs") {
+  auto options = with_dynamic(some_options(), dynamic_with(R"({"channel_binding":"require"})"));
+  const auto has = [&](const char* text) {
+    return primary_conninfo(options, ConnectParams(), "/p", 15).find(text) != std::string::npos;
+  };
+  CHECK(has("channel_binding=require"));
+  options.replication.channel_binding = "disable";
+  CHECK(has("channel_binding=disable"));
+}
+
 TEST_CASE("settings: the dynamic configuration gives the values that the local file lacks") {
   const auto dynamic = dynamic_with(
       R"({"callbacks":{"on_start":"a"},"basebackup":["verbose"],"create_replica_methods":["w"],

@@ -153,10 +153,6 @@ void set_identity(Draft& draft) {
   const auto agent_port = draft.port("APIPORT");
   draft.set("postgresql.listen", fmt::format("*:{}", postgres_port), draft.source("PGPORT"));
   draft.set("restapi.listen", fmt::format("*:{}", agent_port), draft.source("APIPORT"));
-  // The agent accepts requests that change something only from members of the cluster. This
-  // includes spiloctl in the container of a member.
-  draft.set("restapi.allowlist", json::Array{"127.0.0.1", "::1"}, by_default);
-  draft.set("restapi.allowlist_include_members", true, by_default);
 
   const auto* ip = draft.given("POD_IP");
   const auto own = ip != nullptr ? *ip : draft.facts.address;
@@ -370,6 +366,7 @@ Configuration configure(const config::Environment& environment, const Facts& fac
   choose_engine(draft);
   choose_copy_program(draft);
   set_memory(draft);
+  keep_values_out_of_log(draft);
   check_shared_memory(draft);
   set_backups(draft);
   set_archiving(draft);
@@ -380,7 +377,9 @@ Configuration configure(const config::Environment& environment, const Facts& fac
   set_roles(draft);
   set_declarations(draft);
   set_tls(draft);
+  require_channel_binding(draft);
   set_access(draft);
+  set_rest_access(draft);
   set_jobs(draft);
   require_what_is_needed(draft);
   if (draft.out.errors.empty()) check_with_agent(draft);

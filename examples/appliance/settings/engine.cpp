@@ -16,15 +16,13 @@ namespace {
 const std::string by_memory = "memory of the container";
 const std::string by_processors = "processors of the container";
 
+// Marks the clusters that were created with these defaults.
+constexpr const char* defaults_key = "x-image-defaults";
+
+// Timing and replication have the library's defaults.
 const std::pair<const char*, json::Value> cluster_defaults[] = {
-    {"ttl", 10},
-    {"loop_wait", 2},
-    {"retry_timeout", 4},
-    {"maximum_lag_on_failover", 32 << 20},
-    {"postgresql.use_pg_rewind", true},
-    {"postgresql.use_slots", true},
-    {"postgresql.parameters.wal_level", "replica"},
-    {"postgresql.parameters.wal_log_hints", "on"},
+    {defaults_key, 2},
+    {"postgresql.parameters.password_encryption", "scram-sha-256"},
     {"postgresql.parameters.wal_compression", "on"},
     // Enough for 15 nodes: a replica needs two of each while it copies the leader.
     {"postgresql.parameters.max_wal_senders", 32},
@@ -35,10 +33,7 @@ const std::pair<const char*, json::Value> cluster_defaults[] = {
     {"postgresql.parameters.autovacuum_vacuum_scale_factor", 0.05},
     {"postgresql.parameters.autovacuum_analyze_scale_factor", 0.02},
     {"postgresql.parameters.log_checkpoints", "on"},
-    {"postgresql.parameters.log_lock_waits", "on"},
-    {"postgresql.parameters.log_temp_files", 0},
     {"postgresql.parameters.log_autovacuum_min_duration", 0},
-    {"postgresql.parameters.log_min_duration_statement", 500},
 };
 
 }  // namespace
@@ -66,6 +61,29 @@ void set_engine_defaults(Draft& draft) {
 
   for (const auto& [key, setting] : cluster_defaults)
     draft.set(fmt::format("bootstrap.dcs.{}", key), setting, by_default);
+}
+
+bool has_present_defaults(const Draft& draft) {
+  const auto& settings = draft.facts.cluster_settings;
+  return settings.is_null() ? draft.facts.data_major == 0 : settings.find(defaults_key) != nullptr;
+}
+
+// Earlier images have written these values into each new cluster. With each of them, PostgreSQL logs
+// successful statements with their values and passwords.
+void keep_values_out_of_log(Draft& draft) {
+  const auto* stored = draft.facts.cluster_settings.find_path("postgresql.parameters");
+  if (stored == nullptr || has_present_defaults(draft)) return;
+
+  const struct {
+    const char* name;
+    const char* former;
+    const char* off;
+  } parameters[] = {{"log_min_duration_statement", "500", "-1"},
+                    {"log_temp_files", "0", "-1"},
+                    {"log_lock_waits", "on", "off"}};
+  for (const auto& [name, former, off] : parameters)
+    if (const auto* value = stored->find(name); value != nullptr && value->scalar_text() == former)
+      draft.derive("postgresql", name, off, "replaces the default of an earlier image");
 }
 
 void choose_engine(Draft& draft) {

@@ -1,4 +1,6 @@
-// The rules of pg_hba.conf: the image's own, or those in the cluster's settings.
+// The rules of pg_hba.conf: the image's own, or those in the cluster's settings. Also how nodes log in
+// to each other.
+#include <arpa/inet.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -83,7 +85,76 @@ const json::Array* rules_of_cluster(const Draft& draft) {
   return rules == nullptr || rules->empty() ? nullptr : rules;
 }
 
+// Returns true if the rule admits the connection without SCRAM.
+bool skips_scram(std::string_view rule, const Need& need) {
+  const auto fields = fields_of(rule);
+  const auto is_password_or_refusal = [](const std::vector<std::string>& field) {
+    return field[0] == "md5" || field[0] == "scram-sha-256" || field[0] == "reject";
+  };
+  return decides(rule, need) &&
+         (fields[0][0] == "hostnossl" || std::ranges::none_of(fields, is_password_or_refusal));
+}
+
+constexpr const char* private_networks[] = {
+    "samenet", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"};
+
+// `address` has a port. A host name does not count.
+bool is_private(std::string address) {
+  address.resize(std::min(address.rfind(':'), address.size()));
+  std::erase_if(address, [](char letter) { return letter == '[' || letter == ']'; });
+  unsigned char bytes[16] = {};
+  if (::inet_pton(AF_INET6, address.c_str(), bytes) == 1) return bytes[0] >> 1 == 0xfc >> 1;
+  return ::inet_pton(AF_INET, address.c_str(), bytes) == 1 &&
+         (bytes[0] == 10 || bytes[0] == 127 || (bytes[0] == 172 && bytes[1] >> 4 == 1) ||
+          (bytes[0] == 192 && bytes[1] == 168) || (bytes[0] == 100 && bytes[1] >> 6 == 1));
+}
+
+// The method md5 also accepts passwords that are stored as SCRAM. A data directory that comes from
+// the Spilo image can contain both md5 and SCRAM passwords.
+json::Array rules_of_image(const Draft& draft,
+                           const std::string& host,
+                           const std::string& superuser,
+                           const std::string& replica) {
+  json::Array rules{"local all all trust",
+                    fmt::format("local replication {} trust", replica),
+                    "host all all 127.0.0.1/32 md5",
+                    "host all all ::1/128 md5",
+                    fmt::format("{} replication {} all md5", host, replica)};
+  // pg_rewind logs in as the superuser, so this limit needs nodes in private networks.
+  if (has_present_defaults(draft) && is_private(draft.text("postgresql.connect_address"))) {
+    for (const char* network : private_networks)
+      rules.emplace_back(fmt::format("{} all {} {} md5", host, superuser, network));
+    rules.emplace_back(fmt::format("host all {} all reject", superuser));
+  }
+  rules.emplace_back(fmt::format("{} all all all md5", host));
+  return rules;
+}
+
 }  // namespace
+
+// The nodes can't verify each other's own certificates. With channel binding, a server proves instead
+// that it has the role's SCRAM secret. Existing data and the source of a standby cluster can have md5
+// passwords. The key is in the cluster's settings, so that it applies to a node's first base backup.
+void require_channel_binding(Draft& draft) {
+  const char* key = "bootstrap.dcs.postgresql.channel_binding";
+  const auto* hashes = draft.parameter("password_encryption");
+  if (draft.facts.data_major != 0 || draft.find(key) != nullptr ||
+      draft.find("bootstrap.dcs.standby_cluster") != nullptr ||
+      !switched_on(draft.parameter("ssl")) || hashes == nullptr ||
+      hashes->scalar_text() != "scram-sha-256")
+    return;
+
+  for (const char* account : {"superuser", "replication", "rewind"})
+    if (const auto mode = draft.text(fmt::format("postgresql.authentication.{}.sslmode", account));
+        mode == "disable" || mode == "allow")
+      return;
+  for (const char* list : {"postgresql.pg_hba", "bootstrap.dcs.postgresql.pg_hba"})
+    if (const auto* rules = draft.find(list); rules != nullptr && rules->is_array())
+      for (const auto& rule : *rules->as_array())
+        for (const auto& need : needs_of(draft))
+          if (skips_scram(rule.scalar_text(), need)) return;
+  draft.set(key, "require", by_default);
+}
 
 void set_access(Draft& draft) {
   if (draft.find("postgresql.pg_hba") != nullptr) return;
@@ -98,19 +169,12 @@ void set_access(Draft& draft) {
 
   const auto replica = quoted_name(draft.text("postgresql.authentication.replication.username"));
   const std::string host = plain || !tls ? "host" : "hostssl";
-  // The method md5 also accepts passwords that are stored as SCRAM. A data directory that comes
-  // from the Spilo image can contain both md5 and SCRAM passwords.
+  const auto superuser = quoted_name(draft.text("postgresql.authentication.superuser.username"));
   if (own == nullptr)
     return draft.set("postgresql.pg_hba",
-                     json::Array{"local all all trust",
-                                 fmt::format("local replication {} trust", replica),
-                                 "host all all 127.0.0.1/32 md5",
-                                 "host all all ::1/128 md5",
-                                 fmt::format("{} replication {} all md5", host, replica),
-                                 fmt::format("{} all all all md5", host)},
+                     rules_of_image(draft, host, superuser, replica),
                      draft.source("ALLOW_NOSSL"));
 
-  const auto superuser = quoted_name(draft.text("postgresql.authentication.superuser.username"));
   json::Array rules{fmt::format("local all {} trust", superuser),
                     fmt::format("local replication {} trust", replica)};
   for (const auto& need : needs_of(draft))

@@ -21,6 +21,10 @@ void set_kubernetes(Draft& draft);
 
 // engine.cpp: the version of PostgreSQL and its parameters
 void set_engine_defaults(Draft& draft);
+// True if the cluster is not from the Spilo image or from release 0.4 or earlier. A node without data
+// assumes this until the agent has read the store.
+bool has_present_defaults(const Draft& draft);
+void keep_values_out_of_log(Draft& draft);
 void choose_engine(Draft& draft);
 // Returns the versions among which the agent chooses by its data. Returns none if the user's bin_dir
 // names other programs than those of the image.
@@ -43,5 +47,10 @@ void set_tls(Draft& draft);
 
 // pg_hba.cpp: the rules for client connections
 void set_access(Draft& draft);
+// Must run before set_access(), while the configuration has only the user's rules.
+void require_channel_binding(Draft& draft);
+
+// rest_access.cpp: the login and the allowlist of the REST interface
+void set_rest_access(Draft& draft);
 
 }  // namespace appliance

@@ -161,6 +161,12 @@ constexpr Variable table[] = {
      "Major version of PostgreSQL for a new cluster. Existing data keeps its version."},
     {"PGPORT", Type::port, "5432", "", "Port of PostgreSQL."},
     {"APIPORT", Type::port, "8008", "", "Port of the agent: health checks and `spiloctl`."},
+    {"RESTAPI_LOGIN",
+     Type::flag,
+     "true without your own allowlist or verify_client",
+     "",
+     "`true`: a change through that port needs a login, which each node derives from the "
+     "superuser's password."},
     {"PGROOT",
      Type::path,
      "/home/postgres/pgdata/pgroot",

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "model/etcd_version.hpp"
+#include "model/replication_defaults.hpp"
 #include "model/session_timeouts.hpp"
 #include "model/verification.hpp"
 #include "model/zone_name.hpp"

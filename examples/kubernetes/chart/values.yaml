@@ -11,9 +11,9 @@ fullnameOverride: ""
 nodes: 3
 
 # The next two values are settings of the whole cluster. Each install and upgrade writes the keys that are set here.
-# A key that is not set keeps its value in the cluster. A new cluster replicates asynchronously.
-synchronousMode: "" # quorum, true or false
-settings: {} # further keys of `spiloctl edit-config`, such as {ttl: 20, synchronous_mode_strict: true}
+# A key that is not set keeps its value in the cluster. The default is quorum commit, which is strict from three nodes on.
+synchronousMode: "" # quorum or true. With false, a failover can lose acknowledged commits
+settings: {} # further keys of `spiloctl edit-config`, such as {ttl: 20}
 
 # Parameters of PostgreSQL, such as {work_mem: 16MB, max_connections: 200}. The servers restart only for a parameter that needs it.
 parameters: {}

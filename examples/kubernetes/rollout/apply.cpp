@@ -34,6 +34,7 @@ class Rollout {
       replace(*pod);
     }
     if (!has_settings) throw NotYet("the cluster has not been created");
+    end_strict_mode();
 
     require_no_obstacle();
     restart_in_order();
@@ -104,6 +105,19 @@ class Rollout {
     return true;
   }
 
+  // The leader would switch strict mode on again while a removed node still streams.
+  void end_strict_mode() {
+    const auto present = release_.configuration();
+    const auto wanted = present ? without_default_strict_mode(*present, plan_) : std::nullopt;
+    if (!wanted) return;
+    for (const auto& member : release_.cluster().members)
+      if (!plan_.keeps(member.name)) throw NotYet("the removed " + member.name + " still runs");
+
+    const auto written = release_.client.replace_config(json::dump(*wanted));
+    if (!written) throw NotYet(written.error().message);
+    release_.say("ended strict mode, because fewer than three nodes are left");
+  }
+
   void restart_in_order() {
     spilo::RollingRestartOptions options;
     for (int ordinal = 0; ordinal < plan_.nodes; ++ordinal)
@@ -133,7 +147,7 @@ class Rollout {
     if (leader.empty()) throw NotYet("no member leads");
     const auto actor = pod(phase.name == "restarting" ? phase.member : leader);
     if (actor.outdated && actor.name != leader) return;
-    if (actor.admits_job) return await_access(actor.name);
+    if (actor.admits_job && is_admitted_by(actor)) return;
 
     release_.say(actor.name + ": restarting: this older Pod hands over when it is deleted");
     replace(actor);
@@ -141,19 +155,27 @@ class Rollout {
   }
 
   // The agents know the Job by a name in DNS, and a cached answer can lack its address. A reload is
-  // the most harmless request that needs this permission.
-  void await_access(const std::string& member) {
+  // the most harmless request that needs this permission. An outdated Pod can also have another
+  // password, so the wait for it ends.
+  bool is_admitted_by(const Pod& actor) {
     const auto is_denied = [&] {
-      const auto answer = release_.client.reload(member);
+      const auto answer = release_.client.reload(actor.name);
       return !answer && answer.error().code == Code::denied;
     };
-    if (!is_denied()) return;
+    if (!is_denied()) return true;
+    if (actor.uid == refusing_uid_) return false;
 
+    const auto until = Clock::now() + 60s;
     do {
-      release_.wait_because(fmt::format(
-          "the agent of {} refuses this Job; it must find the Service {}-control in DNS",
-          member,
-          plan_.name));
+      if (actor.outdated && Clock::now() >= until) {
+        refusing_uid_ = actor.uid;
+        break;
+      }
+      release_.wait_because(
+          fmt::format("the agent of {} refuses this Job; it must find the Service {}-control in "
+                      "DNS, and have the PGPASSWORD_SUPERUSER of the Secret",
+                      actor.name,
+                      plan_.name));
     } while (is_denied());
     throw NotYet("the cluster may have changed in the meantime");
   }
@@ -191,7 +213,8 @@ class Rollout {
   Release& release_;
   const Plan& plan_;
   Api& api_;
-  std::string revision_;  // of the Pods that are up to date
+  std::string revision_;      // of the Pods that are up to date
+  std::string refusing_uid_;  // of an outdated Pod that has refused this Job for a minute
   bool has_written_ = false;
 };
 

@@ -3,8 +3,10 @@
 
 #include <csignal>
 #include <cstdlib>
+#include <initializer_list>
 #include <string_view>
 
+#include "common/system/rest_login.hpp"
 #include "rollout/release.hpp"
 
 namespace {
@@ -16,6 +18,24 @@ constexpr const char* help =
     "Usage: spilo-rollout check|apply FILE\n"
     "The Jobs of the Helm chart run this program before and after a change of the release.\n"
     "FILE names the cluster and its store, as for spiloctl. The variable ROLLOUT has the plan.\n";
+
+// Returns the first of these variables that is set, or null.
+const char* first_variable(std::initializer_list<const char*> names) {
+  for (const char* name : names)
+    if (const char* value = std::getenv(name); value != nullptr && *value != '\0') return value;
+  return nullptr;
+}
+
+// Gives the client the login that the nodes derive, unless the user has chosen one.
+void derive_rest_login() {
+  const char* password = first_variable(
+      {"SPILO_SUPERUSER_PASSWORD", "PATRONI_SUPERUSER_PASSWORD", "PGPASSWORD_SUPERUSER"});
+  if (password == nullptr ||
+      first_variable({"SPILO_RESTAPI_USERNAME", "PATRONI_RESTAPI_USERNAME"}) != nullptr)
+    return;
+  ::setenv("SPILO_RESTAPI_USERNAME", appliance::rest_user, 1);
+  ::setenv("SPILO_RESTAPI_PASSWORD", appliance::rest_password(password).c_str(), 1);
+}
 
 }  // namespace
 
@@ -32,6 +52,7 @@ int main(int argc, char** argv) try {
 
   const char* text = std::getenv("ROLLOUT");
   auto plan = rollout::parse_plan(text != nullptr ? text : "");
+  derive_rest_login();
   const auto client = spilo::Client::from_file(argv[2]);
   if (!client) throw rollout::Refusal(client.error().message);
 

@@ -44,6 +44,15 @@ std::optional<json::Value> with_settings(json::Value configuration, const Plan& 
   return configuration;
 }
 
+std::optional<json::Value> without_default_strict_mode(json::Value configuration,
+                                                       const Plan& plan) {
+  const char* key = "synchronous_mode_strict";
+  if (plan.nodes >= 3 || plan.settings.find(key) != nullptr ||
+      !configuration.get_bool("strict_by_default") || !configuration.erase(key))
+    return std::nullopt;
+  return configuration;
+}
+
 void require_leader_stays(const json::Value& stateful_set,
                           const std::string& leader,
                           const Plan& plan) {

@@ -43,6 +43,9 @@ Plan parse_plan(std::string_view text);
 // Returns the configuration with the plan's settings. Empty: it has them already. Throws Refusal if
 // the result would be invalid.
 std::optional<json::Value> with_settings(json::Value configuration, const Plan& plan);
+// Returns the configuration without the strict mode that the leader has switched on, if the plan
+// has too few nodes for it. Empty: there is nothing to change.
+std::optional<json::Value> without_default_strict_mode(json::Value configuration, const Plan& plan);
 
 // Throws Refusal if fewer nodes could mean that the latest commits are on a removed node.
 void require_leader_stays(const json::Value& stateful_set,

@@ -210,6 +210,11 @@ constexpr Key postgresql[] = {
     {"use_unix_socket", Kind::boolean, "`false`", "the agent connects through the socket"},
     {"use_unix_socket_repl", Kind::boolean},
     {"krbsrvname", Kind::text, "", "Kerberos service name"},
+    {"channel_binding",
+     Kind::text,
+     "`prefer`",
+     "libpq's option for connections to other servers, unless the account has its own. With "
+     "`require`, a server must prove over TLS that it knows the SCRAM secret"},
     {"parameters", Kind::object, "", "PostgreSQL's parameters of this node"},
     {"parameters_primary",
      Kind::object,

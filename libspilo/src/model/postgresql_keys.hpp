@@ -8,7 +8,7 @@
 
 namespace spilo {
 
-inline constexpr std::array<std::string_view, 48> postgresql_keys = {
+inline constexpr std::array<std::string_view, 49> postgresql_keys = {
     "listen",
     "connect_address",
     "proxy_address",
@@ -36,6 +36,7 @@ inline constexpr std::array<std::string_view, 48> postgresql_keys = {
     "pre_promote",
     "before_stop",
     "krbsrvname",
+    "channel_binding",
     "custom_conf",
     "pg_hba",
     "pg_ident",

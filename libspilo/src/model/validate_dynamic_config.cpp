@@ -330,6 +330,11 @@ void check_postgresql(Checker& check) {
     for (const char* role : {"", "_primary", "_replica", "_standby_leader"})
       check_lines(check, *section, fmt::format("{}{}", key, role));
   check_methods(check, *section, "postgresql.");
+  if (const auto* value = section->find("channel_binding"); value != nullptr && !value->is_null())
+    if (const auto text = value->scalar_text();
+        text != "require" && text != "prefer" && text != "disable")
+      check.say("postgresql.channel_binding",
+                fmt::format("must be require, prefer or disable, but {}", described(*value)));
   for (const auto& time : hold_times)
     if (auto problem = time.problem_in(*section); !problem.empty())
       check.say(fmt::format("postgresql.{}", time.key), std::move(problem));

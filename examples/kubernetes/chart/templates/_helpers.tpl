@@ -71,7 +71,7 @@
 {{- end }}
 
 {{/* The ports of the routers, as a JSON list. The first one gets router.service.nodePort, so it stays the first.
-     Without router.pooling, a release keeps the pooled ports that it has. `helm template` can't see them, so it keeps them, too. */}}
+     Without router.pooling, a release keeps the pooled ports that it has. `helm template` can't see them. */}}
 {{- define "spilo.routerPorts" -}}
 {{- $installed := list }}
 {{- range lookup "v1" "Service" .Release.Namespace (printf "%s-router" (include "spilo.name" .)) | dig "spec" "ports" list }}
@@ -79,8 +79,7 @@
 {{- end }}
 {{- $pooling := .Values.router.pooling }}
 {{- if kindIs "invalid" $pooling }}
-  {{- $sizesPools := pick .Values.router.settings "pool_size" "pgbouncer" }}
-  {{- $pooling = or (has "write" $installed) $sizesPools (not (include "spilo.seesCluster" .)) }}
+  {{- $pooling = has "write" $installed }}
 {{- end }}
 {{- $sessions := list (dict "name" "session" "port" 6434) (dict "name" "session-read" "port" 6435) }}
 {{- $pooled := list (dict "name" "write" "port" 6432) (dict "name" "read" "port" 6433) }}

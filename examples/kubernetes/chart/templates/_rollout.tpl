@@ -78,9 +78,10 @@ spec:
               echo "error: the image is older than the chart; set the value image to one of version {{ $root.Chart.Version }}" >&2
               exit 1
           {{- if eq $command "apply" }}
-          # These variables can have a password for the agents' REST API.
+          # The login for the agents' REST API comes from these variables, as on the nodes.
           envFrom:
             - configMapRef: {name: {{ $name }}-env}
+            - secretRef: {name: {{ include "spilo.passwordSecret" $root | quote }}}
             {{- with $values.envSecret }}
             - secretRef: {name: {{ quote . }}}
             {{- end }}

@@ -55,6 +55,7 @@ spec:
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             {{- include "spilo.zoneVariable" . | nindent 12 }}
+            - {name: RESTAPI_LOGIN, value: {{ dig "RESTAPI_LOGIN" true (.Values.env | default dict) | quote }}} # in addition to the chart's allowlist
             - {name: PGPASSWORD_APP, valueFrom: {configMapKeyRef: {name: {{ $name }}-files, key: PGPASSWORD_APP, optional: true}}}
             # The paths stand beside their mounts: an old Pod whose container restarts already reads the new ConfigMap.
             - {name: AGENT_CONFIGURATION_FILE, value: /etc/spilo/files/agent.json}

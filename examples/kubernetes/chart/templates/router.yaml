@@ -6,9 +6,7 @@
 {{- $selector := dict "matchLabels" (include "spilo.selectorOf" (list $ "router") | fromJson) }}
 {{- $settings := mergeOverwrite (dict "access" (list "hostssl all all all scram-sha-256") "shutdown_timeout" 30) .settings }}
 {{- $fixed := dict "listen" "*" "status_listen" "*:8009" "run_dir" "/dev/shm/router" "certfile" "/etc/spilo/tls/tls.crt" "keyfile" "/etc/spilo/tls/tls.key" }}
-{{- if not (include "spilo.routerPools" $) }}
-  {{- $_ := set $settings "pooling" false }}
-{{- end }}
+{{- $_ := set $settings "pooling" (include "spilo.routerPools" $ | eq "true") }}
 {{- $configuration := dict "scope" $name "kubernetes" (include "spilo.store" $ | fromJson) "router" (merge $fixed $settings)
       "postgresql" (dict "authentication" (dict "router" (dict "sslmode" "require"))) | toPrettyJson }}
 apiVersion: v1

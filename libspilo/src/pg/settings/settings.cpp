@@ -289,6 +289,8 @@ PgOptions with_dynamic(PgOptions local, const DynamicConfig& dynamic) {
   for (auto [key, boolean] : {std::pair("use_unix_socket", &local.use_unix_socket),
                               std::pair("use_unix_socket_repl", &local.use_unix_socket_repl)})
     if (const auto* value = given(key)) *boolean = parse_switch(*value).value_or(*boolean);
+  if (const auto* value = given("channel_binding"))
+    local.local_document.set("channel_binding", *value);
   if (local.pre_promote.empty()) local.pre_promote = section->get_string("pre_promote");
   if (local.before_stop.empty()) local.before_stop = section->get_string("before_stop");
   if (const auto* value = given("pg_ctl_timeout"))
@@ -511,7 +513,10 @@ std::string primary_conninfo(const PgOptions& options,
   add("application_name", given("application_name", options.name.str()));
   add("krbsrvname", options.krbsrvname);
   add("gssencmode", account.gssencmode.empty() ? "prefer" : account.gssencmode);
-  add("channel_binding", account.channel_binding.empty() ? "prefer" : account.channel_binding);
+  add("channel_binding",
+      account.channel_binding.empty()
+          ? options.local_document.get_string("channel_binding", "prefer")
+          : account.channel_binding);
   if (given("host", "").find(',') != std::string::npos)
     add("target_session_attrs", given("target_session_attrs", "read-write"));
   if (major >= 17)

@@ -177,6 +177,8 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
   }
   if (out.find("port") == nullptr) out.set("port", "5432");
   if (out.find("dbname") == nullptr) out.set("dbname", options_.database);
+  if (const auto binding = options_.local_document.get_string("channel_binding"); !binding.empty())
+    out.set("channel_binding", binding);
   add_account(out, account);
   if (!options_.krbsrvname.empty()) out.set("krbsrvname", options_.krbsrvname);
   // Commits wait for standbys by their application_name. So the agent's connections must not use a
