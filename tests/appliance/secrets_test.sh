@@ -30,4 +30,4 @@ ROUTER_PASSWORD=r
 PGPASSWORD_STANDBY=change-me-too
 ROUTER_POOLING=true
 END
-[ "$(grep -cE 'PASSWORD[A-Z_]*:-[^}]' "${script%/*}/compose.yaml")" = 0 ]
+if grep -E 'PASSWORD[A-Z_]*:-[^}]' "${script%/*}/compose.yaml"; then false; fi
