@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <set>
 
+#include "common/library/model.hpp"
 #include "common/postgres/tls.hpp"
 #include "setup/access_rules.hpp"
 #include "setup/app_router.hpp"
@@ -227,8 +228,8 @@ void Directory::save(bool dry_run) {
   if (former_databases_ > 2 && cluster.addresses(&Machine::postgres).size() == 2)
     fmt::print(
         "In strict mode, commits now wait whenever the only standby is down. When the removed "
-        "machine is off, end strict mode:\n  spiloctl edit-config -s "
-        "synchronous_mode_strict=null\n");
+        "machine is off, end strict mode:\n  {}\n",
+        spilo::end_of_strict_mode);
   if (dry_run) return fmt::print("This was a dry run: nothing was changed.\n");
 
   ::umask(077);

@@ -7,20 +7,27 @@
 
 namespace spilo::control {
 
-TEST_CASE("doctor: secrets in the cluster's configuration") {
-  const auto is_found = [](const char* key, const char* value) {
+TEST_CASE("doctor: the replication defaults") {
+  const auto fixes = [](const char* document, std::size_t members) {
     ClusterView view;
-    view.config.emplace().document.set(key, json::Value::array().push(value));
-    return std::ranges::count(findings_of_keys(view), "config-secret", &doctor::Finding::code) == 1;
+    view.config = parse_dynamic_config(*json::parse(document));
+    view.leader.emplace();
+    view.members.resize(members);
+    view.sync.voters.resize(members - 1);
+    std::string out;
+    for (const auto& one : findings_of_keys(view)) out += one.fix;
+    return out;
   };
-  CHECK(is_found("command", "PGPASSWORD='x' psql"));
-  CHECK(is_found("command", "pgbackrest --repo1-cipher-pass=x"));
-  CHECK(is_found("command", "curl -T %p ftp://backup:x@archive/%f"));
-  CHECK(is_found("pg_hba", "host all all samenet ldap ldapbindpasswd=x"));
-  CHECK(is_found("app.jwt_secret", "x"));
-  CHECK_FALSE(is_found("command", "PGPASSWORD=\"$(cat file)\" psql"));
-  CHECK_FALSE(is_found("command", "rsync %p rsync://backup@archive:873/%f"));
-  CHECK_FALSE(is_found("password_encryption", "scram-sha-256"));
+  const auto* fresh = R"({"synchronous_mode": "quorum", "synchronous_nofailover": false})";
+  const auto* strict =
+      R"({"synchronous_mode": "quorum", "synchronous_mode_strict": true, "strict_by_default": true})";
+
+  CHECK(fixes(fresh, 1).empty());
+  CHECK(fixes(fresh, 2).empty());
+  CHECK(fixes(strict, 3).empty());
+  CHECK(fixes(fresh, 3).find("synchronous_mode_strict=true") != std::string::npos);
+  CHECK(fixes(strict, 2).find("synchronous_mode_strict=null") != std::string::npos);
+  CHECK(fixes(R"({"synchronous_mode": "quorum", "synchronous_mode_strict": true})", 2).empty());
 }
 
 TEST_CASE("doctor: why silence_timeout is not armed") {

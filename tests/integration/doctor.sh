@@ -73,7 +73,6 @@ finds synchronous-mode
 finds unknown-setting '' colour
 finds alter-system n1 "max_connections, but the agent's value overrides"
 check "ALTER SYSTEM alone is no conflict" test "${FOUND/temp_buffers/}" = "$FOUND"
-finds config-secret '' archive_command
 finds synchronous-commit n1 'Bulk load.* IN DATABASE postgres'
 finds synchronous-commit n2 local
 for code in subscription unlisted-slot distribution-service guard-priority clock-slew system-tools store-members store-open store-tls \
@@ -99,7 +98,7 @@ YAML="tags: {nostream: false}" add n2
 stop_node n2
 ctl edit-config -q --force -s synchronous_mode=quorum -s postgresql.use_slots=false -s pause=true
 examine
-for code in synchronous-standby synchronous-strict use-slots paused; do finds "$code"; done
+for code in synchronous-standby use-slots paused; do finds "$code"; done
 LEVEL=not_checked finds member n2
 
 say "== corrections"

@@ -3,10 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <tuple>
 
 #include "control/base/member_word.hpp"
+#include "control/inspect/why.hpp"
 #include "control/inspect/zone_checks.hpp"
 #include "model/codec.hpp"
 #include "model/silence_timeout.hpp"
@@ -18,41 +18,13 @@ namespace {
 
 namespace check = doctor::check;
 
-bool names_secret(std::string_view name) {
-  constexpr std::array endings = {
-      "password", "passwd", "secret", "token", "access_key", "secret_key", "_pass", "-pass"};
-  return std::ranges::any_of(endings, [&](const char* one) { return name.ends_with(one); });
-}
-
-// Finds NAME=VALUE with the name of a secret, and a URL with a password. `text` is in lower case.
-bool holds_secret(std::string_view text) {
-  const auto is_literal = [&](std::size_t from) {
-    const auto begin = text.find_first_not_of("'\"", from);
-    return begin != text.npos && std::string_view("$` ").find(text[begin]) == text.npos;
-  };
-
-  for (auto at = text.find('='); at != text.npos; at = text.find('=', at + 1))
-    if (names_secret(text.substr(0, at)) && is_literal(at + 1)) return true;
-
-  for (auto at = text.find("://"); at != text.npos; at = text.find("://", at + 1)) {
-    const auto end = text.find_first_of("@/ ", at + 3);
-    const auto colon = text.find(':', at + 3);
-    if (end != text.npos && text[end] == '@' && colon < end && is_literal(colon + 1)) return true;
-  }
-  return false;
-}
-
-void find_secrets(doctor::Findings& out, const std::string& path, const json::Value& value) {
-  if (const auto* object = value.as_object())
-    for (const auto& [key, child] : *object)
-      find_secrets(out, path.empty() ? key : path + "." + key, child);
-  if (const auto* list = value.as_array())
-    for (const auto& child : *list) find_secrets(out, path, child);
-
-  if (value.is_string() && holds_secret(lower_case(path + "=" + *value.as_string())))
-    out.add(check::config_secret,
-            path + " seems to contain a secret, and GET /config shows it without a login.",
-            "Move the secret into a file on each node, and replace it with a new one.");
+// Once its key has expired, only its slot tells of a lost member.
+std::vector<std::string> absent_members(const ClusterView& view) {
+  auto absent = view.status.retain_slots;
+  for (const auto* group : {&view.members, &view.left})
+    for (const auto& member : *group) std::erase(absent, codec::slot_name(member.name));
+  for (const auto& member : view.left) absent.push_back(member.name.str());
+  return absent;
 }
 
 void check_replication_mode(doctor::Findings& out, const ClusterView& view) {
@@ -60,17 +32,30 @@ void check_replication_mode(doctor::Findings& out, const ClusterView& view) {
   if (!config.synchronous_mode)
     return out.add(check::synchronous_mode,
                    "Replication is asynchronous, so a failover can lose acknowledged commits.",
-                   "Run `spiloctl edit-config -s synchronous_mode=quorum`.");
+                   has_setting(config.document, "synchronous_mode")
+                       ? "Run `spiloctl edit-config -s synchronous_mode=quorum`."
+                       : "The leader switches to quorum commit once all members run libspilo 0.5.0 "
+                         "or later, unless you set synchronous_standby_names yourself. To switch "
+                         "now, run `spiloctl edit-config -s synchronous_mode=quorum`.");
 
-  if (view.sync.voters.empty())
+  // A single node has no failover that could lose a commit.
+  const auto electable = std::ranges::count_if(
+      view.members, [](const Member& member) { return !member.tags.nofailover; });
+  const bool needs_standby =
+      electable > 1 || !absent_members(view).empty() || config.synchronous_mode_strict;
+  if (view.sync.voters.empty() && needs_standby)
     out.add(check::synchronous_standby,
             "The cluster has no synchronous standby, so no member can take over by itself.",
-            "Start a replica without the tags nosync and replicatefrom.");
-  if (config.document.find("synchronous_mode_strict") == nullptr)
+            "Start a replica without the tags nosync, nofailover and replicatefrom.");
+  if (view.sync.voters.size() > 1 && !has_setting(config.document, "synchronous_mode_strict"))
     out.add(check::synchronous_strict,
             "A primary that has lost all its standbys commits alone.",
-            "Run `spiloctl edit-config -s synchronous_mode_strict=true` to let commits wait "
-            "instead. Set it to false if you prefer availability.");
+            "The leader switches strict mode on once all members run libspilo 0.5.0 or later. To "
+            "switch now, run `spiloctl edit-config -s synchronous_mode_strict=true`.");
+  if (auto fix = strict_without_spare(view); !fix.empty())
+    out.add(check::synchronous_strict,
+            "Fewer than three members that can be elected are running.",
+            std::move(fix));
 }
 
 std::optional<SilenceObstacle> obstacle_in_cluster(const ClusterView& view) {
@@ -87,14 +72,8 @@ std::optional<SilenceObstacle> obstacle_in_cluster(const ClusterView& view) {
   return {};
 }
 
-// Once its key has expired, only its slot tells of a lost member.
 void note_absent_members(doctor::Findings& out, const ClusterView& view) {
-  auto absent = view.status.retain_slots;
-  for (const auto* group : {&view.members, &view.left})
-    for (const auto& member : *group) std::erase(absent, codec::slot_name(member.name));
-  for (const auto& member : view.left) absent.push_back(member.name.str());
-
-  for (const auto& name : absent) {
+  for (const auto& name : absent_members(view)) {
     out.member = name;
     out.skip(
         check::member, "The member is absent.", "Start its agent, unless you have removed it.");
@@ -203,7 +182,6 @@ std::vector<doctor::Finding> findings_of_keys(const ClusterView& view) {
       out.add(check::paused,
               "The cluster is paused, so it has no automatic failover.",
               "Run `spiloctl resume`.");
-    find_secrets(out, "", config->document);
     for (const auto& path : unknown_keys(config->document))
       out.add(
           check::unknown_setting,
