@@ -73,7 +73,9 @@ TEST_CASE("doctor: each candidate needs a copy of a logical slot") {
   CHECK(found(failover, "null") == "n2?");
   CHECK(found(failover, failover) == "n2");  // the slot of a former primary
   CHECK(found(failover, R"([{"name": "a", "synced": true}])") == "");
-  view.config->logical_slots = {{"a"}};
+  view.status.unlisted_slots = {{"a"}};
+  CHECK(found(plain, "[]") == "n2");
+  view.config->logical_slots = std::exchange(view.status.unlisted_slots, {});
   CHECK(found(plain, plain) == "");
   CHECK(found(plain, R"([{"name": "a", "lost": true}, {"name": "b"}])") == "n2");
 }

@@ -53,7 +53,7 @@ need "a replica" soon replicas_stream
 cmp=$(command -v cmp)
 mount -n --bind /dev/null "$cmp"
 chrt --other -p 0 "$(guard_pid n1)"
-sql n1 "SELECT pg_create_logical_replication_slot('reports', 'pgoutput')" >/dev/null
+sql n1 "SELECT pg_create_physical_replication_slot('barman')" >/dev/null
 sql n1 "CREATE ROLE \"Bulk load\"; ALTER ROLE \"Bulk load\" IN DATABASE postgres SET synchronous_commit = off;
   CREATE SUBSCRIPTION orders CONNECTION 'password=seKret' PUBLICATION orders WITH (connect = false)" 2>/dev/null
 mkdir "$WORK/wal"
@@ -80,6 +80,7 @@ for code in subscription unlisted-slot distribution-service guard-priority clock
   rest-authentication rest-tls postgres-tls example-password hba-superuser backup restore-command; do finds "$code" n1; done
 for code in guard-off host-name fstab disk-space fsync full-page-writes hba-trust wal-archive; do finds "$code" n2; done
 kill "$impostor"
+sql n1 "SELECT pg_drop_replication_slot('barman')" >/dev/null
 rm "$WORK/n2/filler"
 
 check "a few clients are no finding" test "${FOUND/max-connections/}" = "$FOUND"

@@ -121,6 +121,12 @@ TEST_CASE("doctor: variants of a healthy primary") {
                   {"2", "hostssl", "all", "", "md5", true}};
     CHECK(found() == "hba-superuser ");
   }
+  SUBCASE("the replicas copy a logical slot, unless use_slots is off") {
+    server.slots = {{"capture", "app", "pgoutput"}};
+    CHECK(found() == "");
+    config.use_slots = false;
+    CHECK(found() == "unlisted-slot ");
+  }
   SUBCASE("a physical slot") {
     server.slots = {{{"barman"}}};
     CHECK(found() == "unlisted-slot ");

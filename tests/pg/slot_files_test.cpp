@@ -128,23 +128,35 @@ TEST_CASE("slot files: the default role of the leader's database does not preven
   CHECK(b.value("SELECT slot_name FROM pg_replication_slots") == "reader");
 }
 
-TEST_CASE("slot files: a copy does not inherit PostgreSQL's flag `synced`") {
+TEST_CASE("slot files: a copy neither inherits nor keeps PostgreSQL's flag `synced`") {
   Bench bench;
   Node a(bench, "n1");
   Node b(bench, "n2");
   start_with_slot(a, b);
   if (a.value("SELECT current_setting('server_version_num')::int < 170000") == "t") return;
-  // Set the flag as a promoted server has it.
+  const auto set_flag = [](const Node& node) {
+    const auto path = node.options.data_dir + "/pg_replslot/reader/state";
+    auto state = slurp(path);
+    state.at(193) = 1;
+    const auto sum = pg::crc32c(std::string_view(state).substr(8));
+    std::memcpy(&state[4], &sum, sizeof sum);
+    std::ofstream(path) << state;
+  };
+  // A promoted server has this flag.
   REQUIRE_OK(a.stop());
-  const auto path = a.options.data_dir + "/pg_replslot/reader/state";
-  auto state = slurp(path);
-  state.at(193) = 1;
-  const auto sum = pg::crc32c(std::string_view(state).substr(8));
-  std::memcpy(&state[4], &sum, sizeof sum);
-  std::ofstream(path) << state;
+  set_flag(a);
   REQUIRE_OK(a.perform(ha::Task{.kind = ha::TaskKind::start, .as_primary = true}));
   const auto* flag = "SELECT synced FROM pg_replication_slots WHERE slot_name = 'reader'";
   REQUIRE(a.value(flag) == "t");
+  REQUIRE_OK(copy_slot(a, b));
+  CHECK(b.value(flag) == "f");
+
+  // The agent also takes over a copy whose slot the primary has dropped.
+  REQUIRE_OK(b.stop());
+  set_flag(b);
+  REQUIRE_OK(b.perform(ha::TaskKind::start, a));
+  REQUIRE(b.value(flag) == "t");
+  REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot('reader')"));
   REQUIRE_OK(copy_slot(a, b));
   CHECK(b.value(flag) == "f");
 }

@@ -82,21 +82,46 @@ TEST_CASE("decide: a replica copies a slot again once it has the flag failover")
   CHECK(!copies());
 }
 
-TEST_CASE("decide: a replica leaves a slot with the flag failover to PostgreSQL") {
+TEST_CASE("decide: sync_replication_slots drops no copy of the agent") {
   auto c = with_listed_slot();
-  c.node().logical_slots[0].failover = true;
+  c.node().logical_slots[0].failover = c.node().synchronizes_slots = true;
   c.cluster().status.failover_slots = {"feed"};
-  SUBCASE("a listed slot") {}
-  SUBCASE("an ignored slot") {
-    c.config().ignored_logical_slots = std::exchange(c.config().logical_slots, {});
+  c.cluster().status.slots["feed"] = Lsn{950};
+  CHECK(slot_plan_of(c).retired.empty());
+  CHECK(slot_plan_of(c).logical.at(0).confirmed == Lsn{950});
+}
+
+TEST_CASE("decide: the agent takes over the copies that PostgreSQL does not keep") {
+  auto c = with_listed_slot();
+  const auto restarts = [&] { return ha::decide(c.id, c.facts, c.memory).rule == "copy-slots"; };
+  auto& copies = c.node().logical_slots;
+  copies[0].failover = copies[0].synced = c.node().synchronizes_slots = true;
+  c.cluster().status.failover_slots = {"feed"};
+  CHECK(!restarts());
+  SUBCASE("sync_replication_slots is switched off") {
+    c.node().synchronizes_slots = false;
   }
-  CHECK(slot_plan_of(c).retired.empty());
-  c.node().synchronizes_slots = true;
-  CHECK(slot_plan_of(c).retired == std::vector<std::string>{"feed"});
-  c.node().logical_slots[0].synced = true;
-  CHECK(slot_plan_of(c).retired.empty());
-  c.node().logical_slots.clear();
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "secondary");
+  SUBCASE("the slot was dropped, too") {
+    c.node().synchronizes_slots = false;
+    c.config().logical_slots.clear();
+    c.cluster().status.slots.clear();
+  }
+  SUBCASE("another copy stops PostgreSQL") {
+    copies.push_back({.name = "other"});
+    c.cluster().status.failover_slots.emplace_back("other");
+  }
+  SUBCASE("the copy fills the disk") {
+    copies[0].restart = Lsn{100};
+    c.node().redo = Lsn{900};
+    c.node().wal_room = 10;
+  }
+  SUBCASE("PostgreSQL has made no copy in time") {
+    copies.clear();
+    c.memory.copies_missing_since = t0 - 29s;
+    CHECK(!restarts());
+    c.memory.copies_missing_since = t0 - 30s;
+  }
+  CHECK(restarts());
 }
 
 TEST_CASE("decide: a copy gives up the WAL that the leader's slot has given up") {

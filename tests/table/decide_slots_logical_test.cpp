@@ -192,16 +192,6 @@ TEST_CASE("decide: logical slots outlive a failover") {
        },
        "promote",
        {"acquire-lock rebind term=3"}},
-      {"a primary does not drop a logical slot that a user has created",
-       [&](Case& c) {
-         c.i_lead();
-         c.node().logical_slots = {feed};
-         c.memory.status_written.slots["feed"] = Lsn{};
-         c.memory.status_written.slots.erase("feed");
-         c.memory.slots_at = t0 - 10s;
-       },
-       "keep-lock",
-       {}},
   });
 }
 

@@ -11,7 +11,7 @@ namespace {
 
 // The slots that a decision plans, for example "n2 n3>900 keep:x". Empty if the slots do not
 // change. "n3>900": the slot n3 has no reader on this node, so it is moved to position 900.
-// "keep:x": the slot x is not dropped. "drop:x": it is dropped.
+// "keep:x": the slot x is not dropped. "drop:x": it is dropped. "keep:all": none is dropped.
 std::string plan_of(const ha::Decision& decision) {
   for (const auto& effect : decision.effects) {
     const auto* sync = std::get_if<ha::SyncSlots>(&effect);
@@ -23,7 +23,7 @@ std::string plan_of(const ha::Decision& decision) {
     }
     for (const auto& name : sync->plan.spared) out += " keep:" + name;
     for (const auto& name : sync->plan.unused) out += " drop:" + name;
-    return out + (sync->plan.drop_others ? "" : " keep:all");
+    return out + (sync->plan.drop_retired ? "" : " keep:all");
   }
   return {};
 }
@@ -209,7 +209,7 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
          c.config().ignored_slots = {"n3"};
          c.node().slots["barman"] = Lsn{400};
        },
-       " drop:n2 keep:all"},
+       " drop:n2"},
       {"without use_slots no slot is dropped during a pause",
        [](Case& c) {
          c.config().use_slots = false;
@@ -239,7 +239,7 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          without(c, "n3");
          c.memory.slots_seen["n3"] = t0 - 30min;
        },
-       "n2"},
+       "n2 drop:n3"},
       {"a leader drops the slot of an absent member if it keeps more WAL than the disk has room "
        "for",
        [&](Case& c) {
@@ -249,7 +249,7 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          c.node().redo = Lsn{1000};
          c.node().wal_room = 599;
        },
-       "n2"},
+       "n2 drop:n3"},
       {"a leader that lives on promises drops the slot of an absent member that crowds the disk",
        [&](Case& c) {
          leads(c);
@@ -260,7 +260,7 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          c.memory.slots_seen["n3"] = t0 - 5min;
          crowds(c, "n3");
        },
-       "n2"},
+       "n2 drop:n3"},
       {"a leader that lives on promises moves the slot of a member whose server has stopped since",
        [&](Case& c) {
          leads(c);
@@ -357,7 +357,7 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          c.config().member_slots_ttl = 0s;
          tag(c, "n3", R"({"replicatefrom":"n2"})");
        },
-       "n2"},
+       "n2 drop:n3"},
       {"with member_slots_ttl 0 a leader keeps the slot of a tagged synchronous standby",
        [&](Case& c) {
          leads(c);
@@ -399,19 +399,26 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          c.node().slots.erase("n3");
        },
        "n2 n3"},
-      {"a leader drops slots that belong to no member",
+      {"a leader does not drop the slot of another program",
        [&](Case& c) {
          leads(c);
-         c.node().slots["strange"] = Lsn{1};
-       },
-       "n2 n3"},
-      {"in pause a leader drops no slots",
-       [&](Case& c) {
-         leads(c);
-         c.config().pause = true;
-         c.node().slots["strange"] = Lsn{1};
+         c.node().slots["barman"] = Lsn{1};
        },
        ""},
+      {"a leader drops a slot that an operator has removed from `slots`",
+       [&](Case& c) {
+         leads(c);
+         c.memory.slots_planned.wanted.push_back({"report"});
+         c.node().slots["report"] = c.node().slots["barman"] = Lsn{1};
+       },
+       "n2 n3 drop:report"},
+      {"a leader drops the slot of a member that only its data directory lists",
+       [&](Case& c) {
+         leads(c);
+         c.node().remembered.members = {NodeName("gone")};
+         c.node().slots["gone"] = Lsn{1};
+       },
+       "n2 n3 drop:gone"},
       {"in pause a leader creates a missing slot without dropping others",
        [&](Case& c) {
          leads(c);
@@ -434,6 +441,45 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
        },
        "n2 n3 keep:strange"},
   });
+}
+
+TEST_CASE("decide: only a replica drops physical slots that it does not know") {
+  auto c = healthy();
+  c.memory.slots_at = t0 - 1h;
+  const auto drops_others = [&] {
+    return ha::decide(c.id, c.facts, c.memory).memory.slots_planned.drop_others;
+  };
+  c.memory.slots_planned = {};
+  CHECK(drops_others());
+  SUBCASE("the primary") {
+    c.i_lead();
+    c.memory.slots_planned = {};
+  }
+  SUBCASE("a replica that is about to be promoted") {
+    c.lead("n1", "s1");
+  }
+  CHECK(!drops_others());
+}
+
+TEST_CASE("decide: a leader drops a formerly listed slot after a pause, and only once") {
+  auto c = healthy();
+  c.i_lead();
+  c.memory.slots_planned.wanted.push_back({"report"});
+  c.node().slots["report"] = Lsn{1};
+  const auto step = [&] {
+    c.memory.slots_at = t0 - 1h;
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    c.memory.slots_planned = decision.memory.slots_planned;
+    return plan_of(decision);
+  };
+  c.config().pause = true;
+  CHECK(step() == "n2 n3 keep:all");
+  c.config().pause = false;
+  CHECK(step() == "n2 n3 drop:report");
+  c.node().slots.erase("report");
+  CHECK(step() == "");
+  c.node().slots["report"] = Lsn{1};  // a user has created it
+  CHECK(step() == "");
 }
 
 TEST_CASE("machine: without the store, a member's promise tells how far it is") {
@@ -493,7 +539,7 @@ TEST_CASE("decide: the slot of an absent member expires if `slots` names all oth
   c.memory.slots_at = t0 - 1h;
   c.memory.slots_seen = {{"gone", t0 - 31min}};
   const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK(plan_of(decision) == "n2 n3");
+  CHECK(plan_of(decision) == "n2 n3 drop:gone");
   const auto* write = effect_of<ha::WriteKey>(decision);
   REQUIRE(write != nullptr);
   CHECK(write->value.find("retain_slots") == std::string::npos);
@@ -576,6 +622,10 @@ TEST_CASE("decide: a node warns once of a configured or logical slot that can fi
     c.i_lead();
     crowds(c, "report");
     c.config().permanent_slots = {"report"};
+  }
+  SUBCASE("another program's slot on the leader") {
+    c.i_lead();
+    crowds(c, "report");
   }
   SUBCASE("a logical slot that an open transaction holds back") {
     c.node().slots.erase("report");

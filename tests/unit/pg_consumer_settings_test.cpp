@@ -77,6 +77,9 @@ TEST_CASE("settings: the plugins of listed slots are admitted where PostgreSQL a
   CHECK(admitted("pgoutput", 180006) == "(none)");
   CHECK(admitted(R"(a", "b)", 180006) == R"(pgoutput, test_decoding, "a"", ""b")");
   Settings own;
+  DynamicConfig unlisted;
+  unlisted.logical_slots = {{.name = "capture", .plugin = "wal2json", .unlisted = true}};
+  CHECK(!has_further_plugins(unlisted));
   own.parameters = {{"output_plugin_libraries", "mine"}};
   CHECK(admitted("wal2json", 180006, own) == "mine");
 }

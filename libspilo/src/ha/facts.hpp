@@ -572,8 +572,9 @@ struct PublishedMemory {
 struct SlotMemory {
   SlotPlan slots_planned;  // the last plan that was sent to the server
   TimePoint slots_at{};
-  std::vector<std::string> slots_withheld;  // invalidated slots of which the agent has warned
-  std::vector<std::string> slots_crowding;  // the agent has warned that these can fill the disk
+  std::vector<LogicalSlot> unlisted_applied;  // the unlisted slots in the last Configure
+  std::vector<std::string> slots_withheld;    // invalidated slots of which the agent has warned
+  std::vector<std::string> slots_crowding;    // the agent has warned that these can fill the disk
   // Only for a leader: when it last saw the member to which each slot belongs. The slot is kept for
   // some time after the member has disappeared.
   std::map<std::string, TimePoint> slots_seen;

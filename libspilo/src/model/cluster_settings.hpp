@@ -143,11 +143,11 @@ inline constexpr ClusterSetting cluster_settings[] = {
     {"permanent_replication_slots"},
     {"ignore_slots",
      "",
-     "slots of other programs that are left alone: a list of `{name, type, database, plugin}`"},
+     "slots that are neither copied nor dropped: a list of `{name, type, database, plugin}`"},
     {"manage_synchronized_standby_slots",
      "",
      "[logical consumers](../replication.md#logical-slots) wait for the synchronous standbys; "
-     "needs PostgreSQL 17 or later. If not set, it is on while `slots` lists a logical slot",
+     "needs PostgreSQL 17 or later. If not set, it is on while the cluster has a logical slot",
      &DynamicConfig::manage_synchronized_standby_slots},
     {"standby_cluster",
      "",

@@ -172,6 +172,9 @@ struct ClusterStatus {  // key `status`
   std::vector<std::string> failover_slots = {};
   // LogicalSlot::restart of the leader's logical slots. libspilo only.
   std::map<std::string, Lsn> slot_restarts = {};
+  // Name, database and plugin of each logical slot that the replicas copy although the
+  // configuration does not list it. Sorted by name. libspilo only.
+  std::vector<LogicalSlot> unlisted_slots = {};
   bool operator==(const ClusterStatus&) const = default;
 };
 

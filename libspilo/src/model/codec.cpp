@@ -331,6 +331,14 @@ ClusterStatus parse_status(std::string_view text) {
   if (const auto* restarts = data.find("slot_restarts"); restarts && restarts->is_object())
     for (const auto& [name, position] : *restarts->as_object())
       out.slot_restarts[name] = lsn_of(&position);
+  if (const auto* unlisted = data.find("unlisted_slots"); unlisted && unlisted->is_object())
+    for (const auto& [name, about] : *unlisted->as_object())
+      if (is_slot_name(name))
+        out.unlisted_slots.push_back({.name = name,
+                                      .database = about.get_string("database"),
+                                      .plugin = about.get_string("plugin"),
+                                      .unlisted = true});
+  std::ranges::sort(out.unlisted_slots, {}, &LogicalSlot::name);
   out.replayed = replayed_in(data);
   out.paused = NodeName(data.get_string("paused"));
   out.zone = data.get_string("current_site");
@@ -370,6 +378,13 @@ std::string dump_status(const ClusterStatus& status) {
     auto restarts = json::Value::object();
     for (const auto& [name, position] : status.slot_restarts) restarts.set(name, number(position));
     out.set("slot_restarts", std::move(restarts));
+  }
+  if (!status.unlisted_slots.empty()) {
+    auto unlisted = json::Value::object();
+    for (const auto& slot : status.unlisted_slots)
+      unlisted.set(slot.name,
+                   json::Value::object().set("database", slot.database).set("plugin", slot.plugin));
+    out.set("unlisted_slots", std::move(unlisted));
   }
   if (!status.lost_slots.empty()) {
     auto lost = json::Value::object();

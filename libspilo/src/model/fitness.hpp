@@ -6,18 +6,19 @@
 #include <vector>
 
 #include "model/codec.hpp"
+#include "model/logical_consumers.hpp"
 #include "model/node_view.hpp"
 #include "spilo/core/json.hpp"
 
 namespace spilo {
 
-// Returns the listed logical slots that the leader has, and of which `node` has no valid copy.
+// Returns the copied logical slots that the leader has, and of which `node` has no valid copy.
 inline std::vector<std::string> lacked_slots(const NodeView& node, const ClusterView& cluster) {
   std::vector<std::string> out;
   const auto& config = cluster.config;
   if (!config || !config->use_slots || config->standby_cluster) return out;
 
-  for (const auto& slot : config->logical_slots) {
+  for (const auto& slot : copied_slots(*config, cluster.status)) {
     const auto is_copy = [&](const LogicalSlot& copy) {
       return copy.name == slot.name && copy.database == slot.database &&
              copy.plugin == slot.plugin && !copy.lost;

@@ -33,6 +33,9 @@ struct LogicalSlot {
   Lsn restart{};           // the slot keeps the WAL from here on; an open transaction holds it back
   bool two_phase = false;  // the reader gets a prepared transaction before its commit
   bool failover = false;   // its consumer waits for the slots in synchronized_standby_slots
+  // A user has created the slot, and `slots` does not list it. The replicas copy it, but the agent
+  // never creates, replaces or drops it on a primary.
+  bool unlisted = false;
   bool operator==(const LogicalSlot&) const = default;
 };
 
@@ -41,7 +44,7 @@ struct SlotPlan {
   bool drop_others = true;          // drop the physical slots that are neither wanted nor spared
   std::vector<std::string> spared;  // physical slots that are never dropped
   // The logical slots that the node must have (`logical`), and the ones that it must drop
-  // (`retired`). An unknown physical slot is dropped, an unknown logical slot is not.
+  // (`retired`). Any other logical slot stays.
   std::vector<LogicalSlot> logical;
   std::vector<std::string> retired;
   bool drop_retired = true;

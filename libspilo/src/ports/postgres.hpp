@@ -49,7 +49,7 @@ class Postgres {
   virtual Async<void> set_sync_names(SyncNames names, TimePoint deadline) = 0;
 
   // Sets the cluster's configuration. It is written to PostgreSQL's files at the next start or at
-  // the next task `reload`.
+  // the next task `reload`. Its `logical_slots` include the unlisted slots that replicas copy.
   virtual void configure(const DynamicConfig& config) = 0;
 
   // Sets the time (on the boot-time clock) after which no task may make the server writable. After

@@ -132,13 +132,11 @@ scenario_consumers() {
   rounds=$((switchovers + kills))
   consumer_cluster
   need "a publication" sql "$LEADER" "create publication writes for table spilo_writes"
-  # The subscription makes its own slot, without the flag failover. The agent makes the other one.
+  # The subscription makes its own slot, which is not listed. The agent makes the other one.
   subscriber_start
   need "the subscription reads its slot" soon gives 1 count_slots "$LEADER" \
     "slot_name = 'rows' and active"
-  need "the slots are listed" ctl_says 0 edit-config --force -q \
-    -s 'slots.rows={type: logical, database: postgres, plugin: pgoutput}' \
-    -s 'slots.stream={type: logical, database: postgres, plugin: test_decoding}'
+  list_slot stream test_decoding
   need "each node has them" soon all_have_slots 2 failover
   stream_start
   consumers_follow "the first primary"
@@ -191,7 +189,7 @@ changes_in() { # changes_in NODE SLOT TEXT: true if the slot has a change with t
     from pg_logical_slot_get_changes('$2', null, null) where data like '%$3%'"
 }
 
-# A slot without the flag, a silent standby, a lost slot, and PostgreSQL's own synchronisation.
+# A slot without the flag, a silent standby, a lost slot, and sync_replication_slots.
 scenario_consumer_cases() {
   local sender
   consumer_cluster
@@ -226,18 +224,53 @@ scenario_consumer_cases() {
   need "the slot is given up" ctl_says 0 edit-config --force -q -s slots.late=null
   settle
 
-  sql "$LEADER" "select pg_create_logical_replication_slot('own', 'test_decoding',
-    failover => true)" >/dev/null
   need "PostgreSQL is to copy the slots" ctl_says 0 edit-config --force -q \
     -p sync_replication_slots=on -s 'ignore_slots=[{name: own}]'
-  postgres_has_copied() {
-    find_leader && sql "$LEADER" "select pg_log_standby_snapshot()" >/dev/null &&
-      changes_in "$LEADER" feed INSERT && changes_in "$LEADER" own INSERT &&
-      all_have_slots 2 "(synced or not pg_is_in_recovery())"
+  need "the leader knows it" soon gives on sql "$LEADER" "show sync_replication_slots"
+  sql "$LEADER" "select pg_create_logical_replication_slot('own', 'test_decoding',
+    failover => true)" >/dev/null
+  check "the agents keep their copies, and add one" soon all_have_slots 2 "not synced"
+  end_cluster
+}
+
+# Slots that users create, and that the configuration never lists.
+scenario_own_slots() {
+  local node create="select from pg_create_logical_replication_slot"
+  consumer_cluster
+  need "the standbys vote" soon running_nodes_vote
+  need "a slot is ignored" ctl_says 0 edit-config --force -q -s 'ignore_slots=[{name: scratch}]'
+  sql "$LEADER" "select from pg_create_physical_replication_slot('barman', true)"
+  for node in scratch pg_1_sync_2_3 capture; do sql "$LEADER" "$create('$node', 'test_decoding')"; done
+  all_have_capture() {
+    for node in "${NODES[@]}"; do
+      gives "$1" count_slots "$node" "slot_name = 'capture'" || return 1
+    done
   }
-  need "it does" soon postgres_has_copied
+  need "each node has the slot" soon all_have_capture 1
+  need "the standbys vote" soon running_nodes_vote
+  check "a replica has no other copy" gives 1 count_slots "${STANDBYS[0]}" "slot_type = 'logical'"
+  check "it sends feedback" gives on sql "${STANDBYS[0]}" "show hot_standby_feedback"
+  check "the primary has kept Barman's slot" gives 1 count_slots "$LEADER" "slot_name = 'barman'"
+
+  sql "$LEADER" "create table before_switchover as select 1"
   switch_over 0
-  need "also to the former primary" soon postgres_has_copied
+  check "the consumer continues" changes_in "$LEADER" capture before_switchover
+  check "the demoted primary keeps only the ignored slot and its copy" soon gives "capture,scratch" \
+    sql "$OLD" "select string_agg(slot_name, ',' order by slot_name) from pg_replication_slots
+      where slot_name !~ '^n[0-9]'"
+
+  need "the standbys vote" soon running_nodes_vote
+  sql "$LEADER" "create table before_failover as select 1"
+  OLD=$LEADER
+  kill_node "$OLD"
+  need "another node leads" soon new_leader "$OLD"
+  node_start "$OLD"
+  check "the consumer continues again" changes_in "$LEADER" capture before_failover
+  need "each node has the slot" soon all_have_capture 1
+  check "the configuration does not list it" eval '! ctl_shows show-config capture'
+
+  sql "$LEADER" "select from pg_drop_replication_slot('capture')"
+  check "a drop on the primary drops each copy" soon all_have_capture 0
   end_cluster
 }
 

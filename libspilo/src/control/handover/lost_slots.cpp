@@ -35,16 +35,13 @@ std::vector<LogicalSlot> slots_of(Cluster& cluster, const Member& member) {
       .value_or(std::vector<LogicalSlot>());
 }
 
-bool has_slot(const std::vector<LogicalSlot>& slots, const LogicalSlot& slot) {
-  return std::ranges::count(slots, slot.name, &LogicalSlot::name) > 0;
-}
-
 std::string how_to_keep(const Cluster& cluster,
                         const DynamicConfig& config,
+                        const ClusterStatus& status,
                         const LogicalSlot& slot) {
   if (config.standby_cluster) return "A standby cluster can't copy the slot to its replicas.";
   std::string settings = config.use_slots ? "" : " -s postgresql.use_slots=true";
-  if (!has_slot(config.logical_slots, slot)) {
+  if (!has_slot(copied_slots(config, status), slot.name)) {
     auto entry = json::Value::object();
     entry.set("type", "logical").set("database", slot.database).set("plugin", slot.plugin);
     settings += " -s " + shell_word(fmt::format("{}.{}={}",
@@ -78,7 +75,7 @@ std::vector<std::string> slots_lost_by_handover(Cluster& cluster,
   for (const auto& slot : slots) {
     std::vector<std::string> lacking;
     for (std::size_t i = 0; i < members.size(); ++i)
-      if (!has_slot(slots_in(answers[i]).value_or(config.logical_slots), slot))
+      if (!has_slot(slots_in(answers[i]).value_or(config.logical_slots), slot.name))
         lacking.push_back(members[i].name.str());
     if (lacking.empty()) continue;
     out.push_back(fmt::format(
@@ -87,7 +84,7 @@ std::vector<std::string> slots_lost_by_handover(Cluster& cluster,
         slot.name,
         slot.database,
         fmt::join(lacking, " or "),
-        how_to_keep(cluster, config, slot)));
+        how_to_keep(cluster, config, view.status, slot)));
   }
   return out;
 }

@@ -9,6 +9,7 @@
 #include "control/base/member_word.hpp"
 #include "control/inspect/zone_checks.hpp"
 #include "model/codec.hpp"
+#include "model/logical_consumers.hpp"
 #include "model/silence_timeout.hpp"
 #include "model/spelling.hpp"
 #include "model/unknown_keys.hpp"
@@ -109,10 +110,10 @@ const json::Array* logical_slots_of(const std::map<NodeName, json::Value>& answe
   return slots == nullptr ? nullptr : slots->as_array();
 }
 
-// The agents copy a listed slot, and PostgreSQL copies any other.
+// `by_agent`: the agents copy this slot. Otherwise only PostgreSQL can.
 void check_copy(doctor::Findings& out,
                 const std::string& name,
-                bool is_listed,
+                bool by_agent,
                 const json::Array* slots) {
   if (slots == nullptr)
     return out.skip(check::slot_copy,
@@ -121,17 +122,17 @@ void check_copy(doctor::Findings& out,
 
   const auto is_usable_copy = [&](const json::Value& slot) {
     return slot.get_string("name") == name && !slot.get_bool("lost") &&
-           (is_listed || slot.get_bool("synced"));
+           (by_agent || slot.get_bool("synced"));
   };
   if (std::ranges::any_of(*slots, is_usable_copy)) return;
   out.add(check::slot_copy,
           fmt::format("The member has no usable copy of the logical slot {}, so a failover to it "
                       "loses the slot.",
                       name),
-          is_listed ? "Wait for the copy; the agent's log tells what delays it. A member with the "
-                      "tag nostream gets none, so give it nofailover, too."
-                    : "Set sync_replication_slots and hot_standby_feedback to on, or list the slot "
-                      "under `slots`, with `spiloctl edit-config`.");
+          by_agent ? "Wait for the copy; the agent's log tells what delays it. A member with the "
+                     "tag nostream gets none, so give it nofailover, too."
+                   : "Remove the slot from `ignore_slots`, and switch use_slots on, with "
+                     "`spiloctl edit-config`.");
 }
 
 }  // namespace
@@ -144,15 +145,14 @@ std::vector<doctor::Finding> findings_of_slots(const ClusterView& view,
   doctor::Findings out;
   for (const auto& slot : *slots) {
     const auto name = slot.get_string("name");
-    const bool is_listed =
-        std::ranges::count(view.config->logical_slots, name, &LogicalSlot::name) > 0;
+    const bool by_agent = has_slot(copied_slots(*view.config, view.status), name);
     // For any other slot the leader reports unlisted-slot, unless it may be lost.
-    if (!is_listed && !slot.get_bool("failover")) continue;
+    if (!by_agent && !slot.get_bool("failover")) continue;
 
     for (const auto& member : view.members) {
       out.member = member.name.str();
       if (member.name != view.leader->holder && !member.tags.nofailover)
-        check_copy(out, name, is_listed, logical_slots_of(answers, member.name));
+        check_copy(out, name, by_agent, logical_slots_of(answers, member.name));
     }
   }
   return std::move(out.all);

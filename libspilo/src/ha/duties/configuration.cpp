@@ -1,6 +1,7 @@
 // Applies the cluster's configuration, and writes it to a store that lacks it.
 #include "duties/duties.hpp"
 #include "model/keys.hpp"
+#include "model/logical_consumers.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -20,8 +21,14 @@ void apply_cluster_config(Plan& plan) {
   if (refused &&
       std::exchange(plan.memory.damage_told, cluster.config_version) != cluster.config_version)
     plan.emit(Warn{store::old_config_problem(plan)});
-  if (cluster.config && stored && plan.mem.config_applied != cluster.config_version) {
-    plan.emit(Configure{*cluster.config});
+  const bool changed = plan.mem.config_applied != cluster.config_version ||
+                       plan.mem.unlisted_applied != cluster.status.unlisted_slots;
+  if (cluster.config && stored && changed) {
+    // The copies of unlisted slots need the same parameters, such as hot_standby_feedback.
+    auto config = *cluster.config;
+    config.logical_slots = copied_slots(config, cluster.status);
+    plan.emit(Configure{std::move(config)});
+    plan.memory.unlisted_applied = cluster.status.unlisted_slots;
     plan.memory.config_applied = cluster.config_version;
     plan.memory.reload_due = true;
   }

@@ -37,12 +37,17 @@ bool plan_logical_slots(const Situation& s, SlotPlan& next);
 void warn_of_withheld(Plan& plan);
 // Whether `node` keeps copies of the logical slots while it is a replica.
 bool keeps_copies(const Situation& s, const NodeName& node, const Tags& tags);
-// Returns this position of each listed logical slot that this server has, by slot name.
+// Returns the next value of ClusterStatus::unlisted_slots.
+std::vector<LogicalSlot> unlisted_slots(const Situation& s);
+// Returns this position of each copied logical slot that this server has, by slot name.
 std::map<std::string, Lsn> logical_positions(const Situation& s, Lsn LogicalSlot::*position);
 // Returns the next value of ClusterStatus::lost_slots.
 std::map<std::string, TimelineId> lost_slots(const Situation& s);
 // Returns the logical slots of which this replica has no copy. It gets them when it starts.
 std::vector<std::string> slots_to_copy(const Situation& s);
+// Whether PostgreSQL, and not the agent, keeps this replica's copies of the slots with the flag
+// `failover`.
+bool postgres_copies(const Situation& s);
 
 // ---- publish.cpp
 void publish(Plan& plan);
@@ -56,6 +61,8 @@ void forget_published(Update& u);
 // the slot name of the leader itself, returns the position from which the leader would need WAL as
 // a replica.
 std::map<std::string, Lsn> slot_positions(const Situation& s);
+// Whether the WAL that only a slot keeps from `kept` on takes more of the disk than is still free.
+bool crowds_disk(const Situation& s, Lsn kept);
 // Returns advice for a full disk, which names a logical slot that keeps much WAL.
 std::string how_to_free_space(const Situation& s);
 void remember_slots(Plan& plan);

@@ -5,14 +5,6 @@
 namespace spilo::ha {
 namespace {
 
-bool fits(const LogicalSlot& matcher, const LogicalSlot& slot) {
-  const auto same = [](const std::string& wanted, const std::string& given) {
-    return wanted.empty() || wanted == given;
-  };
-  return same(matcher.name, slot.name) && same(matcher.database, slot.database) &&
-         same(matcher.plugin, slot.plugin);
-}
-
 // Returns this server's logical slot with this name, whatever its plugin and database; null: none.
 const LogicalSlot* named(const Situation& s, const std::string& name) {
   const auto& slots = s.node->logical_slots;
@@ -20,11 +12,21 @@ const LogicalSlot* named(const Situation& s, const std::string& name) {
   return found == slots.end() ? nullptr : &*found;
 }
 
-// Returns the permanent logical slots, without those that have the name of a member's physical
-// slot. The store lists positions by slot name, so the position of one slot would be used for the
-// other.
+// Whether `slots` has listed this slot, and the agent has not dropped the slot since.
+bool was_listed(const Situation& s, const std::string& name) {
+  const auto& last = s.mem.slots_planned;
+  const auto planned = std::ranges::find(last.logical, name, &LogicalSlot::name);
+  return (planned != last.logical.end() && !planned->unlisted) ||
+         std::ranges::count(last.retired, name) > 0;
+}
+
+// Returns the logical slots that outlive a failover, without those that have the name of a member's
+// physical slot. The store lists positions by slot name, so the position of one slot would be used
+// for the other.
 std::vector<LogicalSlot> permanent_logical(const Situation& s) {
   auto out = s.config.logical_slots;
+  for (auto& slot : unlisted_slots(s))
+    if (!has_slot(out, slot.name)) out.push_back(std::move(slot));
   std::erase_if(out, [&](const LogicalSlot& slot) {
     return std::ranges::any_of(s.f.known_members, [&](const auto& member) {
       return codec::slot_name(member.first) == slot.name;
@@ -58,7 +60,7 @@ bool keeps_copies(const Situation& s) {
 // refuses to be read. If it were created again, its reader would skip changes without an error.
 const LogicalSlot* present(const Situation& s, const LogicalSlot& slot) {
   const auto* here = named(s, slot.name);
-  if (here == nullptr || !fits(slot, *here)) return nullptr;
+  if (here == nullptr || !slot_matches(slot, *here)) return nullptr;
   return !here->lost || s.node->accepts_writes() ? here : nullptr;
 }
 
@@ -88,19 +90,6 @@ Lsn target_of_copy(const Situation& s, Lsn published) {
   return std::min(published, left_at(s.node->history, timeline));
 }
 
-// Whether PostgreSQL copies the leader's slots with the flag `failover` to this replica. It can't
-// copy them from another standby.
-bool postgres_copies(const Situation& s) {
-  if (!s.node->synchronizes_slots || !s.leader_other || s.node->accepts_writes()) return false;
-  const auto* source = server::source_of(*s.cluster, s.id.node, s.id.tags);
-  return source == nullptr || source->name == s.cluster->leader->holder;
-}
-
-// A single copy of ours with such a name would stop PostgreSQL's synchronisation of all slots.
-bool left_to_postgres(const Situation& s, const std::string& slot) {
-  return postgres_copies(s) && std::ranges::count(s.cluster->status.failover_slots, slot) > 0;
-}
-
 // Returns the position that the copy's `restart` must reach. Zero: it keeps hardly more WAL than
 // the leader's slot. After one long step, PostgreSQL leaves `restart` near the old position until
 // the next call, and an idle consumer gives no reason for one.
@@ -112,20 +101,50 @@ Lsn restart_of_copy(const Situation& s, const LogicalSlot& copy) {
   return to_int(copy.restart) + tolerance < to_int(leaders->second) ? leaders->second : Lsn{};
 }
 
+// Whether a replica drops this copy, because an abandoned slot would fill the disks of all nodes.
+bool gives_up(const Situation& s, const LogicalSlot& copy) {
+  return !s.node->accepts_writes() && !s.lock_mine && !s.paused && !copy.lost && !copy.synced &&
+         crowds_disk(s, copy.restart) && !is_ignored_slot(s.config, copy);
+}
+
+// Whether this node drops a slot that it neither creates nor keeps as a copy. The slot would keep WAL
+// for ever.
+bool is_retired(const Situation& s, const LogicalSlot& slot) {
+  if (gives_up(s, slot)) return true;
+  const bool ignored = is_ignored_slot(s.config, slot);
+  // A primary drops only a slot that an operator has removed from `slots`. A listed slot stays even
+  // if a member has the same name.
+  if (s.node->accepts_writes() || !(s.leader_other || s.leads_standby)) {
+    const bool listed = s.node->accepts_writes() && has_slot(s.config.logical_slots, slot.name);
+    return was_listed(s, slot.name) && !listed && !ignored;
+  }
+  if (slot.synced) return false;  // PostgreSQL refuses: see copy_slots()
+  // `ignore_slots` protects a user's own slots on a replica, but not the copies of this agent.
+  const auto& last = s.mem.slots_planned;
+  if (ignored)
+    return std::ranges::any_of(
+               last.logical,
+               [&](const auto& one) { return one.unlisted && one.name == slot.name; }) ||
+           std::ranges::count(last.retired, slot.name) > 0;
+  // A deleted or restored `status` can lack a slot that the leader still has.
+  return !s.restored && slot.confirmed <= s.cluster->status.optime;
+}
+
 // Adds a slot that the primary must have. Returns true if it is missing, or lacks its flag.
 bool plan_original(const Situation& s, LogicalSlot slot, SlotPlan& next) {
   if (is_withheld(s, slot)) return false;
-  slot.failover = holds_consumers(s.config, s.node->server_version / 10000);
+  slot.failover = holds_consumers(s.config, s.node->server_version / 10000, slot.unlisted);
   const auto* here = present(s, slot);
   const bool due = here == nullptr || (slot.failover && !here->failover && !here->lost);
-  next.logical.push_back(std::move(slot));
+  if (due || !slot.unlisted) next.logical.push_back(std::move(slot));
   return due;
 }
 
 // Adds a slot of which this replica keeps a copy. Returns true if the copy is behind.
 bool plan_copy(const Situation& s, LogicalSlot slot, SlotPlan& next) {
   // The plan may be carried out after a promotion, and must not create a missing slot then.
-  if (named(s, slot.name) == nullptr || left_to_postgres(s, slot.name)) return false;
+  const auto* copy = named(s, slot.name);
+  if (copy == nullptr || gives_up(s, *copy)) return false;
   const auto at = s.cluster->status.slots.find(slot.name);
   if (at != s.cluster->status.slots.end()) slot.confirmed = target_of_copy(s, at->second);
   const auto* here = present(s, slot);
@@ -144,28 +163,41 @@ bool plan_logical_slots(const Situation& s, SlotPlan& next) {
   if (primary || keeps_copies(s))
     for (const auto& slot : permanent_logical(s))
       if (primary ? plan_original(s, slot, next) : plan_copy(s, slot, next)) behind = true;
-  // Retire slots that are no longer wanted, because they would keep WAL for ever. Every node
-  // retires slots that were wanted until now. A replica that follows a leader also retires all
-  // other unwanted slots: they are old copies, or were created when the replica was a primary.
-  // Users must list their own slots on replicas in ignore_slots.
-  const auto& last = s.mem.slots_planned;
-  const bool follows = !primary && (s.leader_other || s.leads_standby);
-  for (const auto& slot : s.node->logical_slots) {
-    const bool wanted = std::ranges::count(next.logical, slot.name, &LogicalSlot::name) > 0;
-    const bool ignored = std::ranges::any_of(s.config.ignored_logical_slots,
-                                             [&](const auto& one) { return fits(one, slot); });
-    const bool was_wanted = std::ranges::count(last.logical, slot.name, &LogicalSlot::name) > 0 ||
-                            std::ranges::count(last.retired, slot.name) > 0;
-    // Keep a configured logical slot even if a member has the same name. Otherwise the slot's
-    // reader would miss changes.
-    const bool configured =
-        primary && std::ranges::count(s.config.logical_slots, slot.name, &LogicalSlot::name) > 0;
-    // A former primary's own slot would block PostgreSQL's copy, even if ignore_slots lists it.
-    const bool blocks = left_to_postgres(s, slot.name) || (postgres_copies(s) && slot.failover);
-    const bool stays = wanted || (ignored && !blocks) || configured || slot.synced;
-    if (!stays && (follows || was_wanted)) next.retired.push_back(slot.name);
-  }
+  for (const auto& slot : s.node->logical_slots)
+    if (!has_slot(next.logical, slot.name) && is_retired(s, slot))
+      next.retired.push_back(slot.name);
   return behind || (next.drop_retired && !next.retired.empty());
+}
+
+std::vector<LogicalSlot> unlisted_slots(const Situation& s) {
+  if (s.standby != nullptr || !s.config.use_slots) return {};
+  if (!s.node->accepts_writes()) return s.cluster->status.unlisted_slots;
+  std::vector<LogicalSlot> out;
+  for (const auto& slot : s.node->logical_slots) {
+    // PostgreSQL would copy such a slot, but any copy of the agent stops it: see postgres_copies().
+    const bool promised = slot.failover && s.node->synchronizes_slots;
+    const bool is_being_created = slot.confirmed == Lsn{};
+    if (has_slot(s.config.logical_slots, slot.name) || was_listed(s, slot.name) ||
+        (is_ignored_slot(s.config, slot) && !promised) || is_table_sync_slot(slot.name) ||
+        is_being_created)
+      continue;
+    out.push_back(
+        {.name = slot.name, .database = slot.database, .plugin = slot.plugin, .unlisted = true});
+  }
+  std::ranges::sort(out, {}, &LogicalSlot::name);
+  return out;
+}
+
+// PostgreSQL can't copy slots from another standby. It also stops at the first slot of which the
+// replica has another copy. Such a copy is usable, and PostgreSQL's might never be, so it stays.
+bool postgres_copies(const Situation& s) {
+  if (!s.node->synchronizes_slots || !s.leader_other || s.node->accepts_writes()) return false;
+  const auto* source = server::source_of(*s.cluster, s.id.node, s.id.tags);
+  return (source == nullptr || source->name == s.cluster->leader->holder) &&
+         std::ranges::none_of(s.cluster->status.failover_slots, [&](const std::string& name) {
+           const auto* copy = named(s, name);
+           return copy != nullptr && !copy->synced;
+         });
 }
 
 void warn_of_withheld(Plan& plan) {
@@ -218,8 +250,9 @@ std::map<std::string, TimelineId> lost_slots(const Situation& s) {
   if (!s.config.use_slots) return s.cluster->status.lost_slots;
   std::map<std::string, TimelineId> out;
   for (const auto& slot : permanent_logical(s)) {
+    if (slot.unlisted) continue;
     if (const auto* here = named(s, slot.name);
-        here != nullptr && (here->lost || !fits(slot, *here)))
+        here != nullptr && (here->lost || !slot_matches(slot, *here)))
       out[slot.name] = s.node->timeline;
     else if (is_withheld(s, slot))
       out[slot.name] = last_seen_on(s, slot);
@@ -232,7 +265,6 @@ std::vector<std::string> slots_to_copy(const Situation& s) {
   if (!keeps_copies(s)) return out;
   const auto& status = s.cluster->status;
   for (const auto& slot : permanent_logical(s)) {
-    if (left_to_postgres(s, slot.name)) continue;
     const auto* copy = present(s, slot);
     // With the wrong `two_phase` in its copy, the next primary sends a prepared transaction twice,
     // or never. Patroni and the first release publish neither `timeline` nor `two_phase_slots`.

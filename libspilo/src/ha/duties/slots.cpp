@@ -48,17 +48,27 @@ bool reads_here(const Situation& s, const Member& member) {
          (s.is_primary() || s.leads_standby);
 }
 
-// Whether the WAL that only a slot keeps takes more of the disk than is still free. If an absent
-// member does not come back soon, this WAL fills the disk, and then the server ends. The WAL after
-// `redo` does not count: the server needs it for a recovery, with or without the slot.
-bool crowds_disk(const Situation& s, Lsn kept) {
-  const auto redo = s.node->redo;
-  return kept != Lsn{} && kept < redo && to_int(redo) - to_int(kept) > s.node->wal_room;
-}
-
+using ha::crowds_disk;
 bool crowds_disk(const Situation& s, const std::string& slot) {
   const auto kept = s.node->slots.find(slot);
   return kept != s.node->slots.end() && crowds_disk(s, kept->second);
+}
+
+// Whether this physical slot has a member's name, or an agent has created it. Any other one belongs
+// to a program such as Barman.
+bool is_our_slot(const Situation& s, const std::string& slot) {
+  const auto owns = [&](const NodeName& member) { return codec::slot_name(member) == slot; };
+  const auto& last = s.mem.slots_planned;
+  return std::ranges::count(last.wanted, slot, &WantedSlot::name) > 0 ||
+         std::ranges::count(last.unused, slot) > 0 ||
+         std::ranges::count(s.cluster->status.retain_slots, slot) > 0 ||
+         std::ranges::any_of(s.f.known_members, [&](const auto& one) { return owns(one.first); }) ||
+         std::ranges::any_of(s.node->remembered.members, owns);
+}
+
+// Whether this node is the primary, or is about to be promoted.
+bool keeps_foreign_slots(const Situation& s) {
+  return s.node->accepts_writes() || (leader_of_slots(s) == s.id.node && !s.leads_standby);
 }
 
 // The agent would create a listed slot again after pg_drop_replication_slot().
@@ -70,8 +80,8 @@ std::string how_to_drop(const DynamicConfig& config, const std::string& slot) {
       " with `spiloctl edit-config -s {}.{}=null`", section_of_slots(config.document), slot);
 }
 
-// The agent never makes a configured, ignored or logical slot give up its WAL. So only a person can
-// keep such a slot from filling the disk.
+// The agent never makes a configured, ignored or foreign slot of the primary give up its WAL. So only
+// a person can keep such a slot from filling the disk.
 void warn_of_crowding(Plan& plan) {
   if (!plan.node->problem.empty()) return;  // the server has not listed its slots
   const auto& config = plan.config;
@@ -80,7 +90,8 @@ void warn_of_crowding(Plan& plan) {
     const bool stays = !config.use_slots || config.ignore_all_slots ||
                        std::ranges::count(config.permanent_slots, name) > 0 ||
                        std::ranges::count(config.ignored_slots, name) > 0;
-    if (stays && crowds_disk(plan, position)) names.push_back(name);
+    if (!crowds_disk(plan, position)) continue;
+    if (stays || (keeps_foreign_slots(plan) && !is_our_slot(plan, name))) names.push_back(name);
   }
   for (const auto& slot : plan.node->logical_slots)
     if (!slot.lost && crowds_disk(plan, slot.restart)) names.push_back(slot.name);
@@ -100,9 +111,10 @@ void warn_of_crowding(Plan& plan) {
 // consumers wait: their position tells PostgreSQL what the standby has.
 bool gives_way(const Situation& s, const std::string& slot) {
   const bool kept_by_pause = s.paused && leader_of_slots(s) == s.id.node;
-  const bool awaited = s.node->accepts_writes() &&
-                       holds_consumers(s.config, s.node->server_version / 10000) &&
-                       std::ranges::count(s.node->awaited_slots, slot) > 0;
+  const bool awaited =
+      s.node->accepts_writes() &&
+      holds_consumers(s.config, s.node->server_version / 10000, s.cluster->status) &&
+      std::ranges::count(s.node->awaited_slots, slot) > 0;
   return !kept_by_pause && !awaited && std::ranges::count(s.config.permanent_slots, slot) == 0 &&
          std::ranges::count(s.node->wal_senders, slot, &WalSender::slot) == 0 &&
          crowds_disk(s, slot);
@@ -180,9 +192,10 @@ std::vector<WantedSlot> wanted_slots(const Situation& s) {
   return wanted.take();
 }
 
-// After `use_slots` was switched off, the members' slots would keep all WAL. Drop only these slots.
+// After `use_slots` was switched off, the members' slots and the copies of unlisted logical slots
+// would keep all WAL. Drop only these slots.
 void drop_slots_of_members(Plan& plan) {
-  if (!plan.cluster->config || plan.paused || plan.config.ignore_all_slots) return;
+  if (!plan.cluster->config || plan.paused) return;
   std::set<std::string> names;
   for (const auto& [name, member] : plan.f.known_members) names.insert(codec::slot_name(name));
   for (const auto& name : plan.node->remembered.members) names.insert(codec::slot_name(name));
@@ -192,8 +205,13 @@ void drop_slots_of_members(Plan& plan) {
   // Name the slots, so that no slot is dropped that a person has just created.
   SlotPlan next{.drop_others = false};
   for (const auto& [name, position] : plan.node->slots)
-    if (names.contains(name)) next.unused.push_back(name);
-  if (next.unused.empty() || plan.now < plan.mem.slots_at + 3 * plan.t.loop_wait) return;
+    if (names.contains(name) && !plan.config.ignore_all_slots) next.unused.push_back(name);
+  for (const auto& copy : plan.mem.slots_planned.logical)
+    if (copy.unlisted && !keeps_foreign_slots(plan) &&
+        has_slot(plan.node->logical_slots, copy.name))
+      next.retired.push_back(copy.name);
+  if (next.unused.empty() && next.retired.empty()) return;
+  if (plan.now < plan.mem.slots_at + 3 * plan.t.loop_wait) return;
   if (plan.busy(InFlight::slots)) return;
   plan.memory.slots_at = plan.now;
   plan.emit(SyncSlots{std::move(next)});
@@ -206,6 +224,16 @@ SlotPlan physical_slot_plan(const Situation& s) {
   next.drop_retired = s.cluster->config && !s.paused;
   next.drop_others = next.drop_retired && !s.config.ignore_all_slots;
   next.spared = s.config.ignored_slots;
+  if (keeps_foreign_slots(s)) {
+    // Name the slots, so that no slot is dropped that a user creates after the last observation.
+    next.drop_others = false;
+    for (const auto& [name, position] : s.node->slots)
+      if (std::ranges::count(next.wanted, name, &WantedSlot::name) == 0 &&
+          std::ranges::count(next.spared, name) == 0 && !s.config.ignore_all_slots &&
+          is_our_slot(s, name))
+        next.unused.push_back(name);
+    return next;
+  }
   // A deleted or restored `status` can lack an absent member that the leader still retains. So a
   // replica keeps a slot that is newer than `status`, until the leader writes this key again.
   // Until the next grant, `optime` is this node's own record: see keep_lost_facts().
@@ -216,7 +244,21 @@ SlotPlan physical_slot_plan(const Situation& s) {
   return next;
 }
 
+// Forgets the slots that are gone, because a user may create an own slot with such a name.
+void forget_dropped(SlotPlan& last, const NodeView& node) {
+  if (!node.problem.empty()) return;  // the server has not listed its slots
+  std::erase_if(last.unused, [&](const auto& name) { return !node.slots.contains(name); });
+  std::erase_if(last.retired,
+                [&](const auto& name) { return !has_slot(node.logical_slots, name); });
+}
+
 }  // namespace
+
+// The WAL after `redo` does not count: the server needs it for a recovery, with or without the slot.
+bool crowds_disk(const Situation& s, Lsn kept) {
+  const auto redo = s.node->redo;
+  return kept != Lsn{} && kept < redo && to_int(redo) - to_int(kept) > s.node->wal_room;
+}
 
 std::map<std::string, Lsn> slot_positions(const Situation& s) {
   if (!s.config.use_slots) return {};
@@ -286,17 +328,25 @@ void keep_slots(Plan& plan) {
     return a.name == b.name && a.read_here == b.read_here;
   };
   auto& last = plan.memory.slots_planned;
-  const bool changed = !std::ranges::equal(next.wanted, last.wanted, same);
+  forget_dropped(last, *plan.node);
+  std::erase_if(last.logical, [&](const LogicalSlot& slot) {
+    return !has_slot(next.logical, slot.name) && std::ranges::count(next.retired, slot.name) == 0;
+  });
+  const bool changed = !std::ranges::equal(next.wanted, last.wanted, same) ||
+                       std::ranges::any_of(next.logical, [&](const LogicalSlot& slot) {
+                         return slot.unlisted && !has_slot(last.logical, slot.name);
+                       });
   // An invalidated slot has no position and keeps no WAL, so it is created again.
   const bool missing = std::ranges::any_of(next.wanted, [&](const auto& slot) {
     const auto here = plan.node->slots.find(slot.name);
     return here == plan.node->slots.end() || here->second == Lsn{};
   });
-  const bool unknown =
-      next.drop_others && std::ranges::any_of(plan.node->slots, [&](const auto& slot) {
-        return !std::ranges::count(next.wanted, slot.first, &WantedSlot::name) &&
-               !std::ranges::count(next.spared, slot.first);
-      });
+  const auto is_unknown = [&](const auto& slot) {
+    return !std::ranges::count(next.wanted, slot.first, &WantedSlot::name) &&
+           !std::ranges::count(next.spared, slot.first);
+  };
+  const bool unknown = next.drop_others ? std::ranges::any_of(plan.node->slots, is_unknown)
+                                        : next.drop_retired && !next.unused.empty();
   // Update an unchanged list of wanted slots at most once per heartbeat. An unwanted slot that
   // could not be dropped is in use, so wait for three heartbeats before the next attempt.
   const auto since = plan.now - plan.mem.slots_at;
@@ -315,9 +365,12 @@ void keep_slots(Plan& plan) {
           name.str(),
           name.str())});
   last = next;
-  // Do not remember the slots that a replica retires. They might be a user's own slots, which are
-  // useless only while this node is a replica.
-  if (!plan.node->accepts_writes()) last.retired.clear();
+  // A replica can retire a slot that it must keep after a promotion, so it forgets these slots. The
+  // exception is its copy of a slot that is now ignored: a primary never drops that one.
+  if (!plan.node->accepts_writes())
+    for (const auto& slot : plan.node->logical_slots)
+      if (!is_ignored_slot(plan.config, slot)) std::erase(last.retired, slot.name);
+  if (!next.drop_retired) next.unused.clear();
   plan.emit(SyncSlots{std::move(next)});
 }
 

@@ -75,7 +75,9 @@ void keep_status(Plan& plan) {
   if (plan.leads_standby && plan.cluster->term.own_history && !plan.node->replays &&
       !plan.node->replay_paused)
     status.optime = plan.node->replayed;
-  const bool timeline_matters = plan.is_replica() || !plan.config.logical_slots.empty();
+  status.unlisted_slots = unlisted_slots(plan);
+  const bool timeline_matters =
+      plan.is_replica() || !plan.config.logical_slots.empty() || !status.unlisted_slots.empty();
   status.timeline = timeline_matters ? plan.node->timeline : TimelineId{};
   status.retain_slots.clear();
   status.slots = slot_positions(plan);
@@ -104,7 +106,15 @@ void keep_status(Plan& plan) {
   const bool untold =
       (plan.cluster->status.paused != status.paused || went_back || lost) && read_later;
   if (status == plan.mem.status_written && !vanished && !untold) return;
-  const bool urgent = untold || status.paused != plan.mem.status_written.paused;
+  // A failover loses a new slot until the replicas have copied it. A failed write must not be
+  // repeated at once.
+  const bool new_slots = !std::ranges::equal(status.unlisted_slots,
+                                             plan.mem.status_written.unlisted_slots,
+                                             {},
+                                             &LogicalSlot::name,
+                                             &LogicalSlot::name) &&
+                         plan.mem.status_version != dcs::Version{};
+  const bool urgent = untold || new_slots || status.paused != plan.mem.status_written.paused;
   const auto due = plan.mem.status_at + plan.t.loop_wait;
   if (!urgent && plan.mem.status_at != TimePoint{} && plan.waits_until(due)) return;
   // An earlier write whose answer was lost can reach the store later. It must not replace this one

@@ -23,8 +23,8 @@ std::string missing_copies(const Situation& s) {
 }
 
 std::string delayed_copies(const Situation& s) {
-  if (!s.node->delays_replay || s.config.logical_slots.empty() || s.standby != nullptr ||
-      !keeps_copies(s, s.id.node, s.id.tags))
+  if (!s.node->delays_replay || copied_slots(s.config, s.cluster->status).empty() ||
+      s.standby != nullptr || !keeps_copies(s, s.id.node, s.id.tags))
     return {};
   return "this delayed replica keeps copies of logical slots, so its hot_standby_feedback holds "
          "back vacuum on the primary for the whole delay. Give it the tag nofailover";
@@ -39,7 +39,7 @@ std::string stopped_consumers(const Situation& s) {
         "resynchronise their consumers",
         fmt::join(s.mem.slots_withheld, ", "));
   // The agent's own list lacks a slot only for a moment, or while commits wait, too.
-  if (holds_consumers(s.config, s.node->server_version / 10000) ||
+  if (holds_consumers(s.config, s.node->server_version / 10000, s.cluster->status) ||
       std::ranges::none_of(s.node->logical_slots, &LogicalSlot::failover))
     return {};
   auto missing = s.node->awaited_slots;

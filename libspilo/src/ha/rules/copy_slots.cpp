@@ -29,9 +29,42 @@ Duration pause_after_copy(const Situation& s, const std::vector<std::string>& sl
   // This replica lacked the WAL of a slot. A new attempt will probably succeed once the slot's
   // reader has reached WAL that the replica has.
   const bool has_wal = std::ranges::any_of(slots, [&](const std::string& name) {
-    return s.cluster->status.slots.at(name) > s.node->redo;
+    const auto position = s.cluster->status.slots.find(name);
+    return position != s.cluster->status.slots.end() && position->second > s.node->redo;
   });
   return has_wal ? 1min : copy_pause;
+}
+
+// Returns the slots for which this replica restarts.
+std::vector<std::string> slots_to_install(const Situation& s) {
+  auto out = slots_to_copy(s);
+  // The replica would give up such a copy at once.
+  for (const auto& [name, restart] : s.cluster->status.slot_restarts)
+    if (crowds_disk(s, restart)) std::erase(out, name);
+  // No session can advance or drop a copy of PostgreSQL. The restart hands it over to the agent.
+  for (const auto& copy : s.node->logical_slots)
+    if (copy.synced && (!postgres_copies(s) || crowds_disk(s, copy.restart)) &&
+        std::ranges::count(out, copy.name) == 0)
+      out.push_back(copy.name);
+  return out;
+}
+
+// Returns how long the replica waits before its first attempt to copy these slots.
+Duration first_delay(const Situation& s, const std::vector<std::string>& slots) {
+  const auto& copies = s.node->logical_slots;
+  // After a change of a slot's plugin or database, the leader needs a heartbeat to replace the slot
+  // or to list it in `lost_slots`. An earlier restart would only copy the old slot again.
+  if (std::ranges::any_of(copies, [&](const LogicalSlot& copy) {
+        return !copy.lost && std::ranges::count(slots, copy.name) > 0;
+      }))
+    return 2 * s.t.loop_wait;
+  // PostgreSQL needs no restart, but its copy is usable only after the consumer has advanced.
+  const auto has_flag = [&](const std::string& name) {
+    return std::ranges::count(s.cluster->status.failover_slots, name) > 0;
+  };
+  if (postgres_copies(s) && std::ranges::all_of(slots, has_flag)) return 30s;
+  // The leader may be giving a new slot the flag `failover`, which the copy must have.
+  return 1s;
 }
 
 }  // namespace
@@ -43,23 +76,22 @@ bool copy_slots(Plan& plan) {
   if (!plan.leader_other || plan.paused || !plan.node->running() || !plan.node->streaming)
     return false;
   if (plan.may_lead_next()) return false;
-  auto missing = slots_to_copy(plan);
+  auto missing = slots_to_install(plan);
   auto& since = plan.memory.copies_missing_since;
   note_since(since, !missing.empty(), plan.now);
-  if (missing.empty()) return false;
+  if (missing.empty()) {
+    // A dropped slot can be created again. The new one is copied without a pause.
+    std::erase_if(plan.memory.slots_tried,
+                  [&](const auto& name) { return !plan.cluster->status.slots.contains(name); });
+    return false;
+  }
   const bool failed = std::ranges::all_of(missing, [&](const std::string& name) {
     return std::ranges::count(plan.mem.slots_tried, name) > 0;
   });
   const auto again = failed && plan.mem.copied_slots_at != TimePoint{}
                          ? plan.mem.copied_slots_at + pause_after_copy(plan, missing)
                          : TimePoint{};
-  // After a change of a slot's plugin or database, the leader needs a heartbeat to replace the slot
-  // or to list it in `lost_slots`. An earlier restart would only copy the old slot again.
-  const bool changed = std::ranges::any_of(plan.node->logical_slots, [&](const LogicalSlot& copy) {
-    return !copy.lost && std::ranges::count(missing, copy.name) > 0;
-  });
-  const auto first = changed ? since + 2 * plan.t.loop_wait : since;
-  const auto at = std::max(first + turn_of(plan) * turn, again);
+  const auto at = std::max(since + first_delay(plan, missing) + turn_of(plan) * turn, again);
   // Wait while another member restarts, but only for a limited time: its recovery may take hours.
   const bool one_restarts = plan.now < since + copy_pause &&
                             std::ranges::any_of(plan.cluster->members, [](const Member& one) {

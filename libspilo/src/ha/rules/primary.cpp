@@ -213,7 +213,7 @@ bool give_back(Plan& plan) {
 // A logical reader would skip commits, and a standby of Patroni would confirm them. Only libspilo's
 // members have a `home`.
 bool has_unchecked_readers(const Situation& s) {
-  if (!s.config.logical_slots.empty()) return true;
+  if (!s.config.logical_slots.empty() || !s.cluster->status.unlisted_slots.empty()) return true;
   if (!s.config.synchronous_mode) return false;
   const auto& sync = s.cluster->sync;
   const auto has_home = [&](const NodeName& voter) { return sync.homes.contains(voter); };

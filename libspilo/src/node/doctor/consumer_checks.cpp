@@ -27,8 +27,9 @@ std::vector<std::string> unawaited_slots(const ClusterView& view, const NodeView
   return out;
 }
 
-const char* how_to_hold_consumers(const DynamicConfig& config, int major) {
-  if (holds_consumers(config, major))
+const char* how_to_hold_consumers(const ClusterView& view, int major) {
+  const auto& config = *view.config;
+  if (holds_consumers(config, major, view.status))
     return "Remove synchronized_standby_slots from postgresql.auto.conf and from the server's "
            "command line, and run `spiloctl reload`.";
   if (!config.synchronous_mode)
@@ -39,7 +40,7 @@ const char* how_to_hold_consumers(const DynamicConfig& config, int major) {
 }
 
 void check_lost_slots(Findings& out, const ClusterView& view, const NodeView& leader) {
-  for (const auto& listed : view.config->logical_slots) {
+  for (const auto& listed : copied_slots(*view.config, view.status)) {
     const auto here = std::ranges::find(leader.logical_slots, listed.name, &LogicalSlot::name);
     const bool missing = here == leader.logical_slots.end();
     if (missing ? !view.status.lost_slots.contains(listed.name) : !here->lost) continue;
@@ -71,10 +72,10 @@ void check_consumers(Findings& out, const ClusterView& view, const NodeView& lea
   const auto& config = *view.config;
   check_lost_slots(out, view, leader);
   // The slots that are meant to survive a failover.
+  const auto copied = copied_slots(config, view.status);
   auto slots = leader.logical_slots;
   std::erase_if(slots, [&](const LogicalSlot& slot) {
-    const bool listed = std::ranges::count(config.logical_slots, slot.name, &LogicalSlot::name) > 0;
-    return slot.lost || !(listed || slot.failover);
+    return slot.lost || !(has_slot(copied, slot.name) || slot.failover);
   });
   if (slots.empty()) return;
 
@@ -93,7 +94,7 @@ void check_consumers(Findings& out, const ClusterView& view, const NodeView& lea
             fmt::format("synchronized_standby_slots lacks {}. So a logical consumer can get ahead "
                         "of the next leader, and then skips changes.",
                         fmt::join(lacking, ", ")),
-            how_to_hold_consumers(config, major));
+            how_to_hold_consumers(view, major));
   for (const auto& name : leader.awaited_slots)
     if (name != no_standby_slot && !leader.slots.contains(name))
       out.add(
@@ -102,7 +103,7 @@ void check_consumers(Findings& out, const ClusterView& view, const NodeView& lea
                       "{}, and the primary has no such physical slot.",
                       name),
           "Correct this parameter, or create the slot.");
-  if (!holds_consumers(config, major)) return;
+  if (!holds_consumers(config, major, view.status)) return;
 
   for (const auto& slot : slots)
     if (!slot.failover)

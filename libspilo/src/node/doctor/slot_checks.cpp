@@ -6,22 +6,17 @@
 
 #include "doctor/checks.hpp"
 #include "model/codec.hpp"
+#include "model/logical_consumers.hpp"
 
 namespace spilo::doctor {
 namespace {
 
-bool is_listed_slot(const ClusterView& view, const LogicalSlot& slot) {
+// Whether the slot outlives a failover, or the configuration accepts its loss.
+bool is_known_slot(const ClusterView& view, const LogicalSlot& slot) {
   const auto& config = *view.config;
-  if (!slot.plugin.empty()) {
-    const auto fits = [](const std::string& pattern, const std::string& value) {
-      return pattern.empty() || pattern == value;
-    };
-    return std::ranges::count(config.logical_slots, slot.name, &LogicalSlot::name) > 0 ||
-           std::ranges::any_of(config.ignored_logical_slots, [&](const LogicalSlot& one) {
-             return fits(one.name, slot.name) && fits(one.database, slot.database) &&
-                    fits(one.plugin, slot.plugin);
-           });
-  }
+  if (!slot.plugin.empty())
+    return config.use_slots || has_slot(config.logical_slots, slot.name) ||
+           is_ignored_slot(config, slot) || is_table_sync_slot(slot.name);
 
   for (const auto* names : {&config.permanent_slots,
                             &config.ignored_slots,
@@ -56,11 +51,13 @@ void check_slots(Findings& out,
                  const NodeName& leader,
                  const pg::ServerFacts& server) {
   for (const auto& slot : server.slots)
-    if (!slot.failover && !is_listed_slot(view, slot))
+    if (!slot.failover && !is_known_slot(view, slot))
       out.add(check::unlisted_slot,
               fmt::format("A failover loses the replication slot {}.", slot.name),
-              "List it under `slots` with `spiloctl edit-config`, or under `ignore_slots` if it "
-              "may be lost.");
+              slot.plugin.empty()
+                  ? "List it under `slots` with `spiloctl edit-config`, or under `ignore_slots` if "
+                    "it may be lost."
+                  : "Run `spiloctl edit-config -s postgresql.use_slots=true`.");
 
   const auto needed = needed_slots(view, leader, server);
   const auto limit = server.max_replication_slots;

@@ -9,6 +9,7 @@
 
 #include "model/codec.hpp"
 #include "model/eligibility.hpp"
+#include "model/logical_consumers.hpp"
 #include "model/upgrade.hpp"
 #include "model/wal_padding.hpp"
 
@@ -100,14 +101,12 @@ std::string common_obstacle(const PublicStatus& status, const Memory& memory) {
       !status.node->problem.empty())
     return "the leader's server does not answer as a primary";
 
-  // Replicas copy only the listed slots. A member that lacks its copy is unfit.
-  for (const auto& slot : status.node->logical_slots) {
-    const bool listed = std::ranges::count(config.logical_slots, slot.name, &LogicalSlot::name) > 0;
-    if (!slot.lost && !(listed && config.use_slots))
+  // A member that lacks its copy of one of these slots is unfit.
+  const auto copied = copied_slots(config, status.cluster->status);
+  for (const auto& slot : status.node->logical_slots)
+    if (!slot.lost && !(config.use_slots && has_slot(copied, slot.name)))
       return fmt::format(
-          "a switchover would lose the logical slot {}. List it under `slots`, with use_slots on",
-          slot.name);
-  }
+          "a switchover would lose the logical slot {}, which the replicas do not copy", slot.name);
   return running_operation(status, memory);
 }
 

@@ -353,7 +353,7 @@ Async<StandbyFate> PgController::Impl::repair_stream(ha::Task task,
   bool keeps_slot =
       !task.upstream.remote || !now || now->slot.empty() || unusable || lags || paused;
   if (!keeps_slot) {
-    // The other site's agent drops a slot that its configuration does not list, and will do so again.
+    // The other site's agent may drop a slot that its configuration does not list, and do so again.
     if (!slot_was_missing) keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
     if (has_streaming_receiver(postmaster.pid())) co_return StandbyFate::runs_on;

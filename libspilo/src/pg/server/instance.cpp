@@ -470,10 +470,14 @@ Async<void> PgController::Impl::restart(ha::Task task) {
     task.newest_timeline = seen->timeline;
 
   std::vector<SlotCopy> slots;
-  if (standby && !task.copy_slots.empty()) {
-    auto states = co_await slot_files.read(task.upstream, task.copy_slots);
-    if (states.has_error()) co_return states.error();  // the server was not stopped yet
-    slots = std::move(*states);
+  const auto synced = slot_files.synced_among(task.copy_slots);
+  auto lacking = task.copy_slots;
+  for (const auto& name : synced) std::erase(lacking, name);
+  if (standby && !lacking.empty()) {
+    auto states = co_await slot_files.read(task.upstream, lacking);
+    // The server was not stopped yet.
+    if (states.has_error() && synced.empty()) co_return states.error();
+    if (states.has_value()) slots = std::move(*states);
     const auto reached = co_await reach_readers(slots);
     if (reached.has_error()) co_return reached.error();
   }
@@ -486,7 +490,8 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   // writes a checkpoint before the stop, and still serves clients during that time.
   auto stopped = co_await stop_server(ha::StopMode::fast, true, Duration{}, true, task.hold);
   if (stopped.has_error()) co_return stopped.error();
-  const auto written = co_await slot_files.install(task.upstream, slots);
+  auto written = co_await slot_files.install(task.upstream, slots);
+  if (const auto taken = slot_files.take_over(synced); taken.has_error()) written = taken;
   warn_of(log, written);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "restart PostgreSQL");
 
@@ -506,7 +511,7 @@ Async<void> PgController::Impl::restart(ha::Task task) {
     co_return written.error().in("PostgreSQL runs again, but a logical slot was not copied");
 
   // With this error, the agent tries again after a minute if the slot's reader has reached newer WAL.
-  if (started.has_value() && standby && slots.size() < task.copy_slots.size())
+  if (started.has_value() && standby && slots.size() < lacking.size())
     co_return Error(errc::not_found,
                     "PostgreSQL runs again, but some logical slots were not copied");
   co_return started;

@@ -18,8 +18,10 @@ namespace {
 
 std::set<std::string> further_plugins(const DynamicConfig& dynamic) {
   std::set<std::string> out;
+  // Only an operator's configuration can admit a library.
   for (const auto& slot : dynamic.logical_slots)
-    if (slot.plugin != "pgoutput" && slot.plugin != "test_decoding") out.insert(slot.plugin);
+    if (!slot.unlisted && slot.plugin != "pgoutput" && slot.plugin != "test_decoding")
+      out.insert(slot.plugin);
   return out;
 }
 

@@ -135,7 +135,7 @@ Async<void> Slots::drop_logical(SlotPlan plan, TimePoint deadline) {
 
 void Slots::note(const LogicalSlot& observed) {
   for (const auto& slot : dynamic_.logical_slots)
-    if (slot.name == observed.name && slot.database == observed.database)
+    if (!slot.unlisted && slot.name == observed.name && slot.database == observed.database)
       databases_[slot.name] = slot.database;
 }
 
@@ -225,6 +225,12 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
     const auto connection = std::move(*opened);
     for (const auto& slot : plan.logical) {
       if (slot.database != database || !connection->usable()) continue;
+      if (!standby && slot.unlisted) {
+        if (!slot.failover) continue;
+        const auto set = co_await set_failover(*connection, params, slot.name);
+        if (set.has_error()) warnings.add("logical slot", slot.name, set.error(), "");
+        continue;
+      }
       if (!standby && plan.drop_retired && !has_other_values(configured, slot)) {
         const auto renamed = co_await database_was_renamed(*connection, slot, deadline);
         if (renamed.has_error())

@@ -52,21 +52,25 @@ Lsn restart_of(std::string_view state) {
 }
 
 // Since PostgreSQL 17 (version 5 of the file), a slot that was once copied by sync_replication_slots
-// keeps the flag `synced`. On a standby only PostgreSQL can advance such a slot, and it drops the
-// slot unless the flag `failover` is set. So clear `synced` if PostgreSQL would not maintain the copy.
-void clear_outdated_synced_flag(std::string& state, bool postgres_syncs) {
-  constexpr std::size_t checksum = 4, version = 8, synced = 193, failover = 194;
-  if (in_state<std::uint32_t>(state, version) != 5 || state.size() <= failover ||
-      state[synced] == 0 || (postgres_syncs && state[failover] != 0))
-    return;
-  state[synced] = 0;
-  const auto sum = crc32c(std::string_view(state).substr(version));
-  std::memcpy(state.data() + checksum, &sum, sizeof sum);
+// keeps the flag `synced`. On a standby only PostgreSQL can advance or drop such a slot.
+constexpr std::size_t checksum_at = 4, version_at = 8, synced_at = 193;
+bool is_synced(std::string_view state) {
+  return in_state<std::uint32_t>(state, version_at) == 5 && in_state<char>(state, synced_at) != 0;
+}
+void clear_synced_flag(std::string& state) {
+  if (!is_synced(state)) return;
+  state[synced_at] = 0;
+  const auto sum = crc32c(std::string_view(state).substr(version_at));
+  std::memcpy(state.data() + checksum_at, &sum, sizeof sum);
 }
 
 // Since PostgreSQL 19, logical slots also work with wal_level=replica.
 bool allows_logical_slots(const std::string* wal_level, const Places& places) {
   return wal_level == nullptr || *wal_level == "logical" || major_of_data(places.data_dir()) >= 19;
+}
+
+std::string state_path(const std::string& data_dir, const std::string& slot) {
+  return fmt::format("{}/pg_replslot/{}/state", data_dir, slot);
 }
 
 std::string missing_wal(const std::string& slot, Lsn from) {
@@ -106,7 +110,7 @@ Result<void> write_mappings(const std::string& directory, const Rows& files) {
 Lsn with_saved_slots(const std::string& data_dir, Lsn oldest) {
   for (const auto& name : names_in(data_dir + "/pg_replslot")) {
     if (name.find('.') != name.npos) continue;  // not the name of a slot
-    const auto state = read_file(fmt::format("{}/pg_replslot/{}/state", data_dir, name));
+    const auto state = read_file(state_path(data_dir, name));
     if (state.has_error()) return {};
     if (is_logical(*state) && restart_of(*state) != Lsn{})
       oldest = std::min(oldest, restart_of(*state));
@@ -127,7 +131,7 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
   for (const auto& name : names) {
     const auto statement = fmt::format(
         "SELECT encode(pg_read_binary_file('pg_replslot/' || slot_name || '/state'), 'hex'), "
-        "confirmed_flush_lsn, current_setting('sync_replication_slots', true) = 'on' "
+        "confirmed_flush_lsn "
         "FROM pg_replication_slots WHERE slot_name = {} AND slot_type = 'logical'",
         sql_literal(name));
     const auto state = co_await connection->query(statement, deadline);
@@ -141,7 +145,7 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
     SlotCopy copy;
     copy.name = name;
     copy.state = bytes_of(state->text(0, 0));
-    clear_outdated_synced_flag(copy.state, state->is_true(0, 2));
+    clear_synced_flag(copy.state);
     copy.confirmed = parse_lsn(state->text(0, 1)).value_or(Lsn{});
     const auto from = restart_of(copy.state);
     if (from == Lsn{}) {
@@ -245,6 +249,25 @@ Result<void> SlotFiles::write(const std::vector<SlotCopy>& copies) const {
     sync_directory(slots);
   }
   return out;
+}
+
+std::vector<std::string> SlotFiles::synced_among(std::vector<std::string> names) const {
+  std::erase_if(names, [&](const std::string& name) {
+    const auto state = read_file(state_path(places_.data_dir(), name));
+    return state.has_error() || !is_synced(*state);
+  });
+  return names;
+}
+
+Result<void> SlotFiles::take_over(const std::vector<std::string>& names) const {
+  for (const auto& name : synced_among(names)) {
+    const auto path = state_path(places_.data_dir(), name);
+    auto state = read_file(path);
+    if (state.has_error()) return state.error();
+    clear_synced_flag(*state);
+    if (auto written = write_file(path, *state, 0600); written.has_error()) return written;
+  }
+  return {};
 }
 
 void SlotFiles::remove(const std::vector<SlotCopy>& copies) const {
