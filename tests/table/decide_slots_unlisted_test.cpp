@@ -1,4 +1,4 @@
-// Table tests of a node's decisions: the logical slots that users create, and `slots` does not list.
+// Table tests of a node's decisions: the logical slots that `slots` does not list.
 #include <doctest/doctest.h>
 
 #include "model/codec.hpp"

@@ -62,7 +62,7 @@ inline std::vector<LogicalSlot> copied_slots(const DynamicConfig& config,
 // In synchronized_standby_slots, the name of a slot that does not exist holds back all consumers.
 inline constexpr std::string_view no_standby_slot = "__spilo_no_standby__";
 
-// Whether the agent sets synchronized_standby_slots, and gives the copied slots the flag `failover`.
+// Whether the agent sets synchronized_standby_slots, and gives slots the flag `failover`.
 // Without `use_slots` the members have no slots for which a consumer could wait. `has_unlisted`:
 // the leader has a copied slot that `config` lacks.
 inline bool holds_consumers(const DynamicConfig& config,

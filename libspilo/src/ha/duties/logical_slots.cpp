@@ -107,8 +107,8 @@ bool gives_up(const Situation& s, const LogicalSlot& copy) {
          crowds_disk(s, copy.restart) && !is_ignored_slot(s.config, copy);
 }
 
-// Whether this node drops a slot that it neither creates nor keeps as a copy. The slot would keep WAL
-// for ever.
+// Whether this node drops a slot that it neither creates nor keeps as a copy. The slot would keep
+// WAL for ever.
 bool is_retired(const Situation& s, const LogicalSlot& slot) {
   if (gives_up(s, slot)) return true;
   const bool ignored = is_ignored_slot(s.config, slot);

@@ -80,8 +80,8 @@ std::string how_to_drop(const DynamicConfig& config, const std::string& slot) {
       " with `spiloctl edit-config -s {}.{}=null`", section_of_slots(config.document), slot);
 }
 
-// The agent never makes a configured, ignored or foreign slot of the primary give up its WAL. So only
-// a person can keep such a slot from filling the disk.
+// The agent never makes a configured, ignored or foreign slot of the primary give up its WAL. So
+// only a person can keep such a slot from filling the disk.
 void warn_of_crowding(Plan& plan) {
   if (!plan.node->problem.empty()) return;  // the server has not listed its slots
   const auto& config = plan.config;
@@ -254,7 +254,7 @@ void forget_dropped(SlotPlan& last, const NodeView& node) {
 
 }  // namespace
 
-// The WAL after `redo` does not count: the server needs it for a recovery, with or without the slot.
+// The WAL after `redo` does not count: a recovery needs it, with or without the slot.
 bool crowds_disk(const Situation& s, Lsn kept) {
   const auto redo = s.node->redo;
   return kept != Lsn{} && kept < redo && to_int(redo) - to_int(kept) > s.node->wal_room;

@@ -54,7 +54,7 @@ class SlotFiles {
   Result<void> write(const std::vector<SlotCopy>& copies) const;
   // Returns those of these slots that sync_replication_slots has copied to this server.
   std::vector<std::string> synced_among(std::vector<std::string> names) const;
-  // Makes such slots ordinary copies, which the agent can advance and drop. The server must be down.
+  // Makes such slots ordinary copies that the agent can advance. The server must be down.
   Result<void> take_over(const std::vector<std::string>& names) const;
   void remove(const std::vector<SlotCopy>& copies) const;
   // Call this before the server starts as a replica. If wal_level is not logical, it removes the
