@@ -23,8 +23,9 @@ std::string missing_copies(const Situation& s) {
 }
 
 std::string delayed_copies(const Situation& s) {
-  if (!s.node->delays_replay || copied_slots(s.config, s.cluster->status).empty() ||
-      s.standby != nullptr || !keeps_copies(s, s.id.node, s.id.tags))
+  if (!s.node->delays_replay || s.cluster == nullptr ||
+      copied_slots(s.config, s.cluster->status).empty() || s.standby != nullptr ||
+      !keeps_copies(s, s.id.node, s.id.tags))
     return {};
   return "this delayed replica keeps copies of logical slots, so its hot_standby_feedback holds "
          "back vacuum on the primary for the whole delay. Give it the tag nofailover";
@@ -32,7 +33,7 @@ std::string delayed_copies(const Situation& s) {
 
 // What keeps the consumers of this primary from getting their changes.
 std::string stopped_consumers(const Situation& s) {
-  if (!s.node->accepts_writes()) return {};
+  if (!s.node->accepts_writes() || s.cluster == nullptr) return {};
   if (!s.mem.slots_withheld.empty())
     return fmt::format(
         "a failover has lost the logical slots [{}]. Create them on this primary, and "
