@@ -23,7 +23,8 @@ std::string missing_copies(const Situation& s) {
 }
 
 std::string delayed_copies(const Situation& s) {
-  if (!s.node->delays_replay || s.config.logical_slots.empty() || s.standby != nullptr ||
+  if (!s.node->delays_replay || s.cluster == nullptr ||
+      copied_slots(s.config, s.cluster->status).empty() || s.standby != nullptr ||
       !keeps_copies(s, s.id.node, s.id.tags))
     return {};
   return "this delayed replica keeps copies of logical slots, so its hot_standby_feedback holds "
@@ -32,14 +33,14 @@ std::string delayed_copies(const Situation& s) {
 
 // What keeps the consumers of this primary from getting their changes.
 std::string stopped_consumers(const Situation& s) {
-  if (!s.node->accepts_writes()) return {};
+  if (!s.node->accepts_writes() || s.cluster == nullptr) return {};
   if (!s.mem.slots_withheld.empty())
     return fmt::format(
         "a failover has lost the logical slots [{}]. Create them on this primary, and "
         "resynchronise their consumers",
         fmt::join(s.mem.slots_withheld, ", "));
   // The agent's own list lacks a slot only for a moment, or while commits wait, too.
-  if (holds_consumers(s.config, s.node->server_version / 10000) ||
+  if (holds_consumers(s.config, s.node->server_version / 10000, s.cluster->status) ||
       std::ranges::none_of(s.node->logical_slots, &LogicalSlot::failover))
     return {};
   auto missing = s.node->awaited_slots;
