@@ -46,6 +46,9 @@ def soon(question: Callable[[], object], wanted: object) -> None:
 
 SET_BY_BIND = parse("", "SELECT set_config($1, $2, false)") + execute("", "app.tenant", "2")
 COUNT_LOCK = "SELECT pg_advisory_unlock({0}), pg_advisory_unlock({0}), pg_advisory_unlock({0})"
+DECLARE = "BEGIN; DECLARE c CURSOR FOR SELECT 7"
+REDECLARE = parse("d", "DECLARE c CURSOR FOR SELECT 8") + execute("d")
+FETCH = parse("f", "FETCH c")
 # What a session does, what it asks after a move, and the answer.
 MOVED: list[tuple[list[Request], Request, str]] = [
     (["SET work_mem = '7MB'", "SET search_path = ''"], "SHOW work_mem; SHOW search_path", '7MB,""'),
@@ -65,6 +68,10 @@ MOVED: list[tuple[list[Request], Request, str]] = [
     ([parse("", "SELECT $1::int + 2")], execute("", "1"), "3"),
     ([parse("", "SELECT 1"), "SELECT 2"], execute(""), "26000"),
     ([parse("", "SELECT nonsense")], "SELECT 1", "1"),
+    ([DECLARE, FETCH, "COMMIT"], REDECLARE + execute("f"), "8"),
+    ([DECLARE, FETCH, parse("e", "EXECUTE f"), "COMMIT"], execute("e"), "34000"),
+    ([DECLARE, parse("f", ';/* /* a */ */ -- b\nfetch"c"'), "COMMIT"], execute("f"), "34000"),
+    ([REDECLARE + parse("", "FETCH c")], execute(""), "34000"),
     (["PREPARE p (int) AS SELECT $1 + 3"], "EXECUTE p (1)", "4"),
     (["PREPARE p AS SELECT 1", "DEALLOCATE p"], "EXECUTE p", "26000"),
     (['LISTEN "a ""b"'], "SELECT pg_listening_channels()", 'a "b'),

@@ -187,6 +187,12 @@ bool is_seed(std::string_view name) {
   return std::ranges::equal(name, std::string_view("seed"), {}, folded);
 }
 
+bool has_verb(std::string_view sql, std::initializer_list<std::string_view> verbs) {
+  Phrase phrase(sql);
+  while (phrase.sign(";")) continue;
+  return std::ranges::any_of(verbs, [&](std::string_view verb) { return phrase.keyword(verb); });
+}
+
 void Findings::add_name(std::string_view name) {
   // A sentence in a string, such as "It was reset. Try again.", must not use up the names.
   if (name.size() > longest_parameter_name || name.starts_with('.')) return;

@@ -5,6 +5,7 @@
 // most the move of a session.
 #pragma once
 
+#include <initializer_list>
 #include <map>
 #include <optional>
 #include <set>
@@ -20,6 +21,8 @@ using Names = std::set<std::string>;
 
 // True for the parameter that sets the random seed.
 bool is_seed(std::string_view name);
+// True if the first statement of the text begins with one of these keywords, given in lower case.
+bool has_verb(std::string_view sql, std::initializer_list<std::string_view> verbs);
 
 struct Findings {
   Names names;  // of custom parameters, in lower case

@@ -123,6 +123,18 @@ bool means_off(std::string value) {
   return value == "off" || value == "false" || value == "no" || value == "0";
 }
 
+// PostgreSQL crashes at a Describe of a FETCH whose cursor is gone, also through an EXECUTE. Neither
+// statement has columns of its own, so a move has nothing to compare.
+void describe_if_safe(std::string_view name, std::string_view sql, Script& script) {
+  if (!has_verb(sql, {"fetch", "execute"})) script.describe(name);
+}
+
+void describe_unnamed(const Snapshot& snapshot, Script& script) {
+  Reader fields(snapshot.unnamed);
+  fields.bytes(6);  // the header and the empty name
+  describe_if_safe("", fields.text(), script);
+}
+
 void prepare_again(const Snapshot::Statement& statement, Script& script) {
   if (statement.from_sql) {
     script.run(statement.sql);
@@ -248,14 +260,14 @@ void Capture::ask_details() {
   // Describe locks the statement's tables.
   if (purpose_ == For::survey) script_.run(short_lock_wait_sql);
   for (const auto& statement : snapshot_.statements) {
-    script_.describe(statement.name);
+    describe_if_safe(statement.name, statement.sql, script_);
     // The text is the whole query of the client, of which a restore must run nothing else.
     if (statement.from_sql) script_.check_syntax(statement.sql);
   }
   script_.sync();
   if (!snapshot_.unnamed.empty()) {
     if (purpose_ == For::survey) script_.run(short_lock_wait_sql);
-    script_.describe("");
+    describe_unnamed(snapshot_, script_);
   }
   script_.sync();
 
@@ -273,14 +285,11 @@ void Capture::read_details(const Script& answered) {
     if (purpose_ == For::survey && batch->error && batch->error->code == "55P03")
       throw Obstacle(Reason::busy);
 
-  const auto& shapes = succeeded(answered.batch(0), Reason::statement).shapes;
-  for (std::size_t at = 0; at < shapes.size(); ++at) snapshot_.statements.at(at).shape = shapes[at];
+  snapshot_.shapes = succeeded(answered.batch(0), Reason::statement).shapes;
 
   // Most clients never use their unnamed statement again, so its failure closes no session yet.
-  if (const auto& unnamed = answered.batch(1); unnamed.error || unnamed.shapes.empty())
-    snapshot_.unnamed.clear();
-  else
-    snapshot_.unnamed_shape = unnamed.shapes.front();
+  if (answered.batch(1).error) snapshot_.unnamed.clear();
+  snapshot_.unnamed_shapes = answered.batch(1).shapes;
 
   const auto& hidden = succeeded(answered.batch(2), Reason::capture).tables;
   if (!hidden.empty()) read_settings(hidden.back(), {});
@@ -312,7 +321,8 @@ Script restore_script(const Snapshot& snapshot) {
   script.sync();
 
   for (const auto& statement : snapshot.statements) prepare_again(statement, script);
-  for (const auto& statement : snapshot.statements) script.describe(statement.name);
+  for (const auto& statement : snapshot.statements)
+    describe_if_safe(statement.name, statement.sql, script);
   script.sync();
 
   for (const auto& lock : snapshot.locks)
@@ -321,7 +331,7 @@ Script restore_script(const Snapshot& snapshot) {
 
   if (!snapshot.unnamed.empty()) {
     script.parse(snapshot.unnamed);
-    script.describe("");
+    describe_unnamed(snapshot, script);
   }
   script.sync();
   return script;
@@ -338,14 +348,13 @@ bool check_restore(const Snapshot& snapshot, const Script& script, const Paramet
       encoding == reported.end() || encoding->second != snapshot.encoding)
     throw Obstacle(Reason::restore, "the role or the encoding differs");
 
-  const auto& shapes = succeeded(script.batch(1), Reason::statement).shapes;
-  if (!std::ranges::equal(shapes, snapshot.statements, {}, {}, &Snapshot::Statement::shape))
+  if (succeeded(script.batch(1), Reason::statement).shapes != snapshot.shapes)
     throw Obstacle(Reason::statement);
   for (const auto& taken : succeeded(script.batch(2), Reason::advisory_lock).tables)
     if (taken.at(0).at(0) != "t") throw Obstacle(Reason::advisory_lock);
 
   const auto& unnamed = script.batch(3);
-  return !unnamed.error && unnamed.shapes == std::vector{snapshot.unnamed_shape};
+  return !snapshot.unnamed.empty() && !unnamed.error && unnamed.shapes == snapshot.unnamed_shapes;
 }
 
 }  // namespace router::proxy

@@ -11,7 +11,6 @@ struct Snapshot {
     std::string name, sql;
     std::vector<std::uint32_t> types;
     bool from_sql = false;  // `sql` is a PREPARE
-    std::string shape;
   };
   struct Lock {
     std::string key;     // as the arguments of a function
@@ -23,7 +22,9 @@ struct Snapshot {
   Parameters settings;
   Names examined_names;  // of custom parameters, with or without a value
   std::vector<Statement> statements;
-  std::string unnamed, unnamed_shape;  // the message Parse
+  std::string unnamed;  // the message Parse
+  // Of the statements that may be described.
+  std::vector<std::string> shapes, unnamed_shapes;
   std::vector<std::string> channels;
   std::vector<Lock> locks;
 
