@@ -49,6 +49,8 @@ COUNT_LOCK = "SELECT pg_advisory_unlock({0}), pg_advisory_unlock({0}), pg_adviso
 DECLARE = "BEGIN; DECLARE c CURSOR FOR SELECT 7"
 REDECLARE = parse("d", "DECLARE c CURSOR FOR SELECT 8") + execute("d")
 FETCH = parse("f", "FETCH c")
+IN_TOKYO = parse("", "SET LOCAL timezone = 'Asia/Tokyo'") + execute("")
+MIDNIGHT = parse("s", "SELECT timestamptz '2027-01-01' = '2027-01-01 00:00+09'")
 # What a session does, what it asks after a move, and the answer.
 MOVED: list[tuple[list[Request], Request, str]] = [
     (["SET work_mem = '7MB'", "SET search_path = ''"], "SHOW work_mem; SHOW search_path", '7MB,""'),
@@ -68,6 +70,7 @@ MOVED: list[tuple[list[Request], Request, str]] = [
     ([parse("", "SELECT $1::int + 2")], execute("", "1"), "3"),
     ([parse("", "SELECT 1"), "SELECT 2"], execute(""), "26000"),
     ([parse("", "SELECT nonsense")], "SELECT 1", "1"),
+    ([IN_TOKYO + MIDNIGHT, "DISCARD PLANS"], IN_TOKYO + execute("s"), "t"),
     ([DECLARE, FETCH, "COMMIT"], REDECLARE + execute("f"), "8"),
     ([DECLARE, FETCH, parse("e", "EXECUTE f"), "COMMIT"], execute("e"), "34000"),
     ([DECLARE, parse("f", ';/* /* a */ */ -- b\nfetch"c"'), "COMMIT"], execute("f"), "34000"),

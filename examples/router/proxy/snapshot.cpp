@@ -72,6 +72,10 @@ SELECT count(pg_advisory_lock{0}({1})) FROM generate_series(1, (SELECT max(n) FR
 constexpr const char* take_lock_sql =
     "SELECT pg_catalog.bool_and(pg_catalog.pg_try_advisory_lock{}({})) "
     "FROM pg_catalog.generate_series(1, $1::pg_catalog.int4)";
+// Parse and Describe read a statement's constants with the present settings, such as the time zone.
+// The client may use the statement only after a SET LOCAL. With this command, the server reads the
+// constants again at the next use, as it does after an ANALYZE.
+constexpr const char* discard_plans_sql = "DISCARD PLANS";
 constexpr const char* set_sql = "SELECT pg_catalog.set_config($1, $2, false)";
 
 std::string array_of(const Names& names) {
@@ -271,6 +275,9 @@ void Capture::ask_details() {
   }
   script_.sync();
 
+  if (!snapshot_.statements.empty() || !snapshot_.unnamed.empty()) script_.run(discard_plans_sql);
+  script_.sync();
+
   // The present role may not see all the settings that the session has made.
   if (other_role) script_.run("SELECT pg_catalog.set_config('role', 'none', true)");
   if (other_user)
@@ -291,7 +298,8 @@ void Capture::read_details(const Script& answered) {
   if (answered.batch(1).error) snapshot_.unnamed.clear();
   snapshot_.unnamed_shapes = answered.batch(1).shapes;
 
-  const auto& hidden = succeeded(answered.batch(2), Reason::capture).tables;
+  succeeded(answered.batch(2), Reason::capture);
+  const auto& hidden = succeeded(answered.batch(3), Reason::capture).tables;
   if (!hidden.empty()) read_settings(hidden.back(), {});
 }
 
@@ -334,6 +342,9 @@ Script restore_script(const Snapshot& snapshot) {
     describe_unnamed(snapshot, script);
   }
   script.sync();
+
+  if (!snapshot.statements.empty() || !snapshot.unnamed.empty()) script.run(discard_plans_sql);
+  script.sync();
   return script;
 }
 
@@ -353,6 +364,7 @@ bool check_restore(const Snapshot& snapshot, const Script& script, const Paramet
   for (const auto& taken : succeeded(script.batch(2), Reason::advisory_lock).tables)
     if (taken.at(0).at(0) != "t") throw Obstacle(Reason::advisory_lock);
 
+  succeeded(script.batch(4), Reason::restore);
   const auto& unnamed = script.batch(3);
   return !snapshot.unnamed.empty() && !unnamed.error && unnamed.shapes == snapshot.unnamed_shapes;
 }
