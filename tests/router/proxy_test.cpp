@@ -125,6 +125,38 @@ TEST_CASE_FIXTURE(Talk, "proxy: a Sync during COPY gets no answer") {
   CHECK(safe());
 }
 
+TEST_CASE_FIXTURE(Talk, "proxy: a Query that the server skips gets no answer") {
+  client(parse_of("s", "") + query + message('F', int32(1)) + sync + query);
+  server("EI");
+  CHECK(!safe());
+  server("CI");
+  CHECK(safe());
+
+  client(execute);
+  server("E");
+  client(query);
+  CHECK(!waits(query));
+  client(sync);
+  server("I");
+  CHECK(safe());
+
+  // The Query's own error makes the server skip nothing.
+  client(parse_of("s", "") + query + sync);
+  server("1EI");
+  CHECK(!safe());
+  server("I");
+  CHECK(safe());
+}
+
+TEST_CASE_FIXTURE(Talk, "proxy: a COPY that fails early has one answer") {
+  client(bind_of("s") + execute + sync + message('d', "x"));
+  server("2GE");
+  client(message('c') + sync);
+  CHECK(!safe());
+  server("I");
+  CHECK(safe());
+}
+
 TEST_CASE_FIXTURE(Talk, "proxy: a Bind names a parameter, also after a skipped Close") {
   client(parse_of("s", "SELECT set_config($2, $1, false)") + message('C', "Ss\0"s) + sync);
   server("1EI");

@@ -70,6 +70,7 @@ MOVED: list[tuple[list[Request], Request, str]] = [
     ([parse("", "SELECT $1::int + 2")], execute("", "1"), "3"),
     ([parse("", "SELECT 1"), "SELECT 2"], execute(""), "26000"),
     ([parse("", "SELECT nonsense")], "SELECT 1", "1"),
+    ([parse("", "SELECT nonsense") + query("SELECT 2")], "SELECT 1", "1"),
     ([IN_TOKYO + MIDNIGHT, "DISCARD PLANS"], IN_TOKYO + execute("s"), "t"),
     ([DECLARE, FETCH, "COMMIT"], REDECLARE + execute("f"), "8"),
     ([DECLARE, FETCH, parse("e", "EXECUTE f"), "COMMIT"], execute("e"), "34000"),

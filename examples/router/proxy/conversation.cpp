@@ -13,6 +13,28 @@ std::string_view statement_name(Reader& fields) {
   return fields.text().substr(0, longest_name);
 }
 
+bool gets_ready_for_query(char request) {
+  return request == 'Q' || request == 'F' || request == 'S';
+}
+
+// The messages with which the server completes a request of the extended protocol.
+std::string_view last_answers_to(char request) {
+  switch (request) {
+    case 'P':
+      return "1";
+    case 'B':
+      return "2";
+    case 'C':
+      return "3";
+    case 'D':
+      return "Tn";
+    case 'E':
+      return "CIs";
+    default:
+      return "";
+  }
+}
+
 }  // namespace
 
 void Conversation::from_client(const Piece& piece) {
@@ -63,13 +85,15 @@ void Conversation::begin_request(const Piece& piece) {
       // The server ignores Sync during COPY FROM. After an early error it does not, and the count
       // is too low for a moment. A capture then gets an answer that it does not expect, and fails.
       open_batch_ |= syncs_since_execute_ > 0;
-      awaited_ -= std::min(awaited_, std::exchange(syncs_since_execute_, 0));
+      for (; syncs_since_execute_ > 0; --syncs_since_execute_)
+        if (!awaited_.empty() && awaited_.back() == 'S') awaited_.pop_back();
       return;
     default:
       return;
   }
-  open_batch_ = piece.type != 'Q' && piece.type != 'F' && piece.type != 'S';
-  if (!open_batch_) ++awaited_;
+  open_batch_ = !gets_ready_for_query(piece.type);
+  awaited_.push_back(piece.type);
+  if (skipping_) skip_to_sync();
 }
 
 void Conversation::read_sql(const Piece& piece) {
@@ -148,6 +172,7 @@ void Conversation::from_server(const Piece& piece) {
   partial_answer_ = !piece.last;
   if (!piece.first) return;
 
+  count_answer(piece.type);
   Reader fields(piece.body);
   if (piece.type == '1' || piece.type == '3') {
     if (unconfirmed_ > 0) --unconfirmed_;
@@ -162,9 +187,28 @@ void Conversation::from_server(const Piece& piece) {
     if (name == "client_encoding" && unnamed_ == Unnamed::copied) set_unnamed(Unnamed::unknown);
   } else if (piece.type == 'Z') {
     status_ = fields.bytes(1).front();
-    if (awaited_ > 0) --awaited_;
     if (!unanswered()) settle();
   }
+}
+
+void Conversation::count_answer(char type) {
+  if (awaited_.empty()) return;
+  const char request = awaited_.front();
+  if (gets_ready_for_query(request)) {
+    if (type == 'Z') awaited_.pop_front();
+  } else if (type == 'E') {
+    skip_to_sync();
+  } else if (last_answers_to(request).find(type) != std::string_view::npos) {
+    awaited_.pop_front();
+  }
+}
+
+// After an error in the extended protocol, the server also skips each Query and FunctionCall.
+void Conversation::skip_to_sync() {
+  for (; !awaited_.empty() && awaited_.front() != 'S'; awaited_.pop_front())
+    if (awaited_.front() == 'Q') ++unconfirmed_;
+  skipping_ = awaited_.empty();
+  open_batch_ |= skipping_;
 }
 
 // After an error the server skips messages, so a Parse or Close may not have happened.
@@ -177,7 +221,7 @@ void Conversation::settle() {
 
 bool Conversation::must_wait(const Piece& piece) const {
   if (!piece.first || open_batch_) return false;
-  if (awaited_ == 0) return status_ == 'I';
+  if (awaited_.empty()) return status_ == 'I';
   // A running COPY needs these.
   return std::string_view("dcfSH").find(piece.type) == std::string_view::npos;
 }

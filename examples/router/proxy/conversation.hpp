@@ -2,6 +2,8 @@
 // keeps the state that only these messages show.
 #pragma once
 
+#include <deque>
+
 #include "proxy/lexer.hpp"
 #include "proxy/wire.hpp"
 
@@ -21,7 +23,7 @@ class Conversation {
 
   // No transaction is open, and the server has answered all that it got.
   bool at_safe_point() const { return !unanswered() && status_ == 'I' && !partial_answer_; }
-  bool unanswered() const { return awaited_ > 0 || open_batch_ || partial_request_; }
+  bool unanswered() const { return !awaited_.empty() || open_batch_ || partial_request_; }
   bool within_answer() const { return partial_answer_; }
   // True if a hold makes the piece wait: it would begin a transaction, or may do so once the server
   // has answered the earlier requests.
@@ -51,11 +53,14 @@ class Conversation {
   void use_statement(std::string_view name) const;
   void close_statement(std::string_view name);
   void set_unnamed(Unnamed state);
+  void count_answer(char type);
+  void skip_to_sync();
   void settle();
 
-  std::size_t awaited_ = 0;  // messages ReadyForQuery
+  std::deque<char> awaited_;  // the types of the messages whose answer is not complete
+  bool skipping_ = false;     // the server ignores all messages until the client sends a Sync
   std::size_t syncs_since_execute_ = 0;
-  std::size_t unconfirmed_ = 0;  // messages Parse and Close
+  std::size_t unconfirmed_ = 0;  // messages Parse and Close, and skipped ones of type Query
   char status_ = 'I';
   bool open_batch_ = false, partial_request_ = false, partial_answer_ = false;
   bool failed_ = false;  // since the server had last answered everything
