@@ -285,6 +285,33 @@ def cancels(count: int) -> None:
     expect("administrator" in outcome(lambda: terminated.ask("SELECT 1")), True)
 
 
+def cancelled_begins(count: int) -> None:
+    """No cancel makes a statement run outside of the transaction in which it was sent."""
+    do("create_session_objects")
+    begin, insert = query("BEGIN"), query("INSERT INTO games VALUES (1)")
+    prepared_begin = execute("begin") + SYNC
+    clients = [prepared([parse("begin", "BEGIN")]) for _ in range(5)]
+    simple, extended, late, unfinished, patient = clients
+    do("begin_hold 60000")
+    requests = begin + insert, prepared_begin + insert, begin, execute("begin"), begin
+    for client, request in zip(clients, requests):
+        client.send(request)
+    do("await_waiting 5")
+    for client in clients:
+        client.cancel()
+    late.send(insert)
+    unfinished.send(SYNC + insert)
+    do("end_session holder")
+
+    for client in simple, extended:
+        expect([client.results(), client.results(), client.ask("ROLLBACK")], [[], [], ""])
+    for client in late, unfinished:
+        expect((client.results(), outcome(client.results)[:5]), (["57014"], "57P01"))
+    expect(patient.results(), ["57014"])
+    expect((patient.ask("BEGIN"), patient.ask("SELECT count(*) FROM games")), ("", "0"))
+    patient.close()
+
+
 def logins(count: int) -> None:
     def login(**options: str) -> str:
         return outcome(lambda: connect(1, 6434, **options).ask("SELECT 1"))[:5]

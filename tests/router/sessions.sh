@@ -98,6 +98,7 @@ terminate_backend() {
   soon is 0 backends "pid = $1"
 }
 step_session_cancels() { check_sessions cancels; }
+step_cancelled_begins() { check_sessions cancelled_begins; }
 
 trusts() { is 1 sql "$1" "SELECT count(*) FROM pg_hba_file_rules WHERE auth_method = 'trust'"; }
 create_login_roles() {

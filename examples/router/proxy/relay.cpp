@@ -1,5 +1,7 @@
 #include "proxy/relay.hpp"
 
+#include <algorithm>
+
 namespace router::proxy {
 namespace {
 
@@ -24,6 +26,31 @@ class Farewell final : public Task {
   std::unique_ptr<Stream> stream_;
   Time deadline_ = clock_now() + to_read_the_rest;
 };
+
+bool is_whole_request(const Piece& first) {
+  return first.type == 'Q' || first.type == 'F';
+}
+
+// `input` begins with a request. True if further bytes follow that request.
+bool has_further_request(std::string_view input) {
+  const bool one_message = is_whole_request(*Framer().peek(input));
+  while (const auto piece = Framer().peek(input)) {
+    input.remove_prefix(piece->raw.size());
+    if (one_message || piece->type == 'S') return !input.empty();
+  }
+  return false;
+}
+
+std::string_view sql_of(const Piece& piece) {
+  if (!piece.first || (piece.type != 'Q' && piece.type != 'P')) return "";
+  return piece.type == 'Q' ? piece.body : piece.body.substr(piece.body.find('\0') + 1);
+}
+
+bool has_begin(std::string_view sql) {
+  return std::ranges::any_of(split(sql, ";"), [](const std::string& part) {
+    return has_verb(part, {"begin", "start"});
+  });
+}
 
 }  // namespace
 
@@ -98,6 +125,7 @@ void Relay::step() {
 void Relay::forward_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
     if (move_ && holds(piece)) return false;
+    if (cancelled_begin_) check_after_cancelled_begin(piece);
     conversation_.from_client(piece);
     surveyed_.snapshot.reset();
     leaves_ |= piece.type == 'X';
@@ -118,8 +146,9 @@ void Relay::cancel_held_request() {
   if (finished || !move_ || discard_ != Discard::nothing || !conversation_.at_safe_point()) return;
   try {
     const auto request = next_request();
-    if (!request) return;
-    discard_ = request->type == 'Q' || request->type == 'F' ? Discard::message : Discard::batch;
+    // Without a BEGIN, the next request would commit alone. The protocol lets a cancel have no effect.
+    if (!request || has_further_request(client_.stream->in)) return;
+    discard_ = is_whole_request(*request) ? Discard::message : Discard::batch;
     client_.stream->out +=
         error_message("ERROR", "57014", "canceling statement due to user request");
   } catch (const Refusal&) {
@@ -131,12 +160,25 @@ void Relay::cancel_held_request() {
 void Relay::discard_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
     if (discard_ == Discard::nothing) return false;
+    cancelled_begin_ |= has_begin(sql_of(piece));
     if (piece.last && (discard_ == Discard::message || piece.type == 'S')) {
       discard_ = Discard::nothing;
       client_.stream->out += message('Z', "I");
     }
     return true;
   });
+  // The client has sent these bytes before it could know the outcome of the cancelled request.
+  if (discard_ == Discard::nothing && !client_.stream->in.empty())
+    throw Obstacle(Reason::cancelled_begin);
+}
+
+// A statement can be on its way while its BEGIN is cancelled. Only a client that rolls back or begins
+// again shows that it expects no open transaction.
+void Relay::check_after_cancelled_begin(const Piece& piece) {
+  if (std::string_view("CHSX").find(piece.type) != std::string_view::npos) return;
+  if (!has_verb(sql_of(piece), {"begin", "start", "rollback", "abort"}))
+    throw Obstacle(Reason::cancelled_begin);
+  cancelled_begin_ = false;
 }
 
 void Relay::read_answers() {

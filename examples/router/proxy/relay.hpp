@@ -15,7 +15,7 @@ class Relay final : public Task {
   void close(Reason reason, const std::string& detail = "");
 
   bool runs_request() const { return stage_ == Stage::relaying && conversation_.unanswered(); }
-  // Answers a request that the server has not seen with 57014.
+  // Answers a request that the server has not seen with 57014, unless another request follows it.
   void cancel_held_request();
   Seats cancels;  // under way to the server
 
@@ -35,6 +35,7 @@ class Relay final : public Task {
   void forward_requests();
   bool holds(const Piece& piece);
   void discard_requests();
+  void check_after_cancelled_begin(const Piece& piece);
   void read_answers();
   void take_answer(const Piece& piece);
   void server_has_ended(const ServerError* error);
@@ -71,7 +72,8 @@ class Relay final : public Task {
   Stage stage_ = Stage::relaying;
   Order order_ = Order::go;
   Discard discard_ = Discard::nothing;
-  bool leaves_ = false;  // the client has sent Terminate
+  bool cancelled_begin_ = false;  // and no statement has come since
+  bool leaves_ = false;           // the client has sent Terminate
   Time last_answer_{};
 
   // The last survey that has dealt with this session.
