@@ -114,7 +114,10 @@ class Client:
             pass  # receive() finds the reason
 
     def receive(self) -> Message:
-        header = self.input.read(5)
+        try:
+            header = self.input.read(5)
+        except ConnectionResetError:
+            raise Closed("reset", "closed without a message") from None
         if len(header) < 5:
             raise Closed("none", "closed without a message")
         kind, body = chr(header[0]), self.input.read(struct.unpack("!i", header[1:])[0] - 4)

@@ -157,6 +157,15 @@ TEST_CASE_FIXTURE(Talk, "proxy: a COPY that fails early has one answer") {
   CHECK(safe());
 }
 
+TEST_CASE_FIXTURE(Talk, "proxy: each open request fails once, and so does its transaction") {
+  const auto failed = message('Z', "E");
+  client(query + execute + sync + query + execute + sync + execute);
+  server("CTE");
+  const auto answers = conversation.fail_open_requests("!");
+  CHECK(answers.now == failed + '!' + failed + '!' + failed + '!');
+  CHECK(answers.to_batch_end == failed);
+}
+
 TEST_CASE_FIXTURE(Talk, "proxy: a Bind names a parameter, also after a skipped Close") {
   client(parse_of("s", "SELECT set_config($2, $1, false)") + message('C', "Ss\0"s) + sync);
   server("1EI");

@@ -10,7 +10,7 @@ import threading
 import time
 from typing import Callable
 
-from protocol_client import FLUSH, SYNC, Client, Closed, execute, message, parse, query
+from protocol_client import FLUSH, SYNC, Client, Closed, execute, field, message, parse, query
 
 Request = str | bytes
 PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_FOR_THREADS = 0x4206, 0x4207, 0x40000000
@@ -216,13 +216,15 @@ def full_server(count: int) -> None:
 
 def hung_proxy(count: int) -> None:
     """The main process replaces a worker in which only the proxy's thread stands still."""
-    client, worker = connect(), do("worker_of 1")
+    # Python's TLS can hide a reset.
+    do("admit_without_tls")
+    client, worker = connect(tls="off", database="template1"), do("worker_of 1")
     tasks = pathlib.Path(f"/proc/{worker}/task").iterdir()
     (thread,) = (int(it.name) for it in tasks if (it / "comm").read_text() == "spilo-proxy\n")
     for request in PTRACE_SEIZE, PTRACE_INTERRUPT:
         expect(ctypes.CDLL(None).ptrace(request, thread, None, None), 0, "ptrace")
     soon(lambda: os.WIFSIGNALED(os.waitpid(thread, WAIT_FOR_THREADS | os.WNOHANG)[1]), True)
-    expect(outcome(client.results)[:4], "none")
+    expect(outcome(client.results)[:5], "reset")
     expect(connect().ask("SELECT 1"), "1")
 
 
@@ -387,8 +389,34 @@ def crash(count: int) -> None:
         do(f"strike_leader {fault}")
         expect(connect().ask("SELECT pg_is_in_recovery()"), "f", "a login waits")
         expect(outcome(idle.results)[:5], "57P01", fault)
-        expect(outcome(busy.results)[:5], "08006", fault)
+        expect(busy.results(), ["08006"], fault)
+        expect(outcome(lambda: busy.ask("SELECT 1"))[:5], "08006", fault)
         do("revive_leader")
+
+
+def open_requests(count: int) -> None:
+    """A request that may have run gets ERROR. Only the next one gets FATAL."""
+    sleep = "SELECT pg_sleep(600)"
+    batch = parse("", sleep) + execute("")
+    # What is open at the end, what the client sends after the first error, and the further errors.
+    cases = [
+        (query(sleep), b"", 0),
+        (batch + SYNC + batch + SYNC + query(sleep), b"", 2),
+        (batch + FLUSH, SYNC, 0),
+    ]
+    for requests, rest, further in cases:
+        client = connect(application_name="sleeper")
+        client.send(requests)
+        do("soon has_session sleeper")
+        do("end_session sleeper")
+        kind, body = client.receive()
+        while kind != "E":
+            kind, body = client.receive()
+        expect(field(body, "C"), "57P01")
+        client.send(rest)
+        expect([client.results() for _ in range(1 + further)], [[]] + [["57P01"]] * further)
+        expect(outcome(lambda: client.ask("SELECT 1"))[:5], "57P01")
+        soon(lambda: do("backends application_name='sleeper'"), 0)
 
 
 def update(count: int) -> None:

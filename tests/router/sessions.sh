@@ -76,6 +76,7 @@ begin_survey() {
     -c 'SELECT pg_advisory_lock(1936746860, 6)' -c 'SELECT pg_advisory_lock(1936746860, 5)'
 }
 step_session_survey() { check_sessions survey; }
+admit_without_tls() { reload_router 's/^  access:/&\n  - hostnossl template1 app all scram-sha-256/'; }
 step_hung_proxy() { check_sessions hung_proxy; }
 
 begin_switchover() {
@@ -150,6 +151,7 @@ strike_leader() {
 }
 revive_leader() { await_successor "$STRUCK" && revive "$STRUCK"; }
 step_session_crash() { check_sessions crash; }
+step_open_requests() { check_sessions open_requests; }
 
 count_workers() { router_pids 1 spilo-worker | wc -l; }
 replace_worker() { # replace_worker COMMAND…: the earlier worker has a session, so it stays

@@ -13,10 +13,6 @@ std::string_view statement_name(Reader& fields) {
   return fields.text().substr(0, longest_name);
 }
 
-bool gets_ready_for_query(char request) {
-  return request == 'Q' || request == 'F' || request == 'S';
-}
-
 // The messages with which the server completes a request of the extended protocol.
 std::string_view last_answers_to(char request) {
   switch (request) {
@@ -177,7 +173,7 @@ void Conversation::from_server(const Piece& piece) {
   if (piece.type == '1' || piece.type == '3') {
     if (unconfirmed_ > 0) --unconfirmed_;
   } else if (piece.type == 'E') {
-    failed_ = true;
+    failed_ = has_error_ = true;
   } else if (piece.type == 'C') {
     if (fields.text() == "LOAD") found_.obstacle = Reason::loaded_library;
   } else if (piece.type == 'S' && piece.last) {
@@ -187,6 +183,7 @@ void Conversation::from_server(const Piece& piece) {
     if (name == "client_encoding" && unnamed_ == Unnamed::copied) set_unnamed(Unnamed::unknown);
   } else if (piece.type == 'Z') {
     status_ = fields.bytes(1).front();
+    has_error_ = false;
     if (!unanswered()) settle();
   }
 }
@@ -217,6 +214,22 @@ void Conversation::settle() {
   if (std::exchange(failed_, false))
     for (auto& [name, statement] : statements_) statement.closing = false;
   std::erase_if(statements_, [](const auto& entry) { return entry.second.closing; });
+}
+
+Conversation::Failures Conversation::fail_open_requests(const std::string& error) const {
+  const auto ready = message('Z', status_ == 'I' ? "I" : "E");
+  Failures answers;
+  bool has_error = has_error_;
+  for (const char request : awaited_) {
+    if (!std::exchange(has_error, true)) answers.now += error;
+    if (!gets_ready_for_query(request)) continue;
+    answers.now += ready;
+    has_error = false;
+  }
+
+  if (open_batch_ && !has_error) answers.now += error;
+  if (open_batch_) answers.to_batch_end = ready;
+  return answers;
 }
 
 bool Conversation::must_wait(const Piece& piece) const {

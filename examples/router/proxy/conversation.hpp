@@ -30,6 +30,13 @@ class Conversation {
   bool must_wait(const Piece& piece) const;
   bool follows_insert(const Piece& piece) const;
 
+  // The answers of a server at which each open request fails with this message.
+  struct Failures {
+    std::string now;
+    std::string to_batch_end;  // if the client has not sent its Sync yet
+  };
+  Failures fail_open_requests(const std::string& error) const;
+
   const Names& names() const { return found_.names; }
   std::optional<Reason> obstacle() const { return found_.obstacle; }
   const Parameters& reported() const { return reported_; }  // by ParameterStatus
@@ -63,7 +70,8 @@ class Conversation {
   std::size_t unconfirmed_ = 0;  // messages Parse and Close, and skipped ones of type Query
   char status_ = 'I';
   bool open_batch_ = false, partial_request_ = false, partial_answer_ = false;
-  bool failed_ = false;  // since the server had last answered everything
+  bool has_error_ = false;  // since the last ReadyForQuery
+  bool failed_ = false;     // since the server had last answered everything
 
   Lexer lexer_;
   Findings found_;

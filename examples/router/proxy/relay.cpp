@@ -5,28 +5,6 @@
 namespace router::proxy {
 namespace {
 
-constexpr Duration to_read_the_rest = std::chrono::seconds(30);
-
-class Farewell final : public Task {
- public:
-  Farewell(Hub& hub, std::unique_ptr<Stream> stream) : hub_(hub), stream_(std::move(stream)) {
-    stream_->owner = this;
-  }
-
-  void advance() override {
-    if (finished) return;
-    stream_->in.clear();
-    stream_->flush();
-    finished = stream_->out.empty() || stream_->in_handshake() || hub_.reached(deadline_);
-    if (finished) stream_.reset();
-  }
-
- private:
-  Hub& hub_;
-  std::unique_ptr<Stream> stream_;
-  Time deadline_ = clock_now() + to_read_the_rest;
-};
-
 bool is_whole_request(const Piece& first) {
   return first.type == 'Q' || first.type == 'F';
 }
@@ -54,18 +32,13 @@ bool has_begin(std::string_view sql) {
 
 }  // namespace
 
-void say_farewell(Hub& hub, std::unique_ptr<Stream> stream) {
-  auto farewell = std::make_unique<Farewell>(hub, std::move(stream));
-  farewell->advance();
-  if (!farewell->finished) hub.others.push_back(std::move(farewell));
-}
-
 Relay::Relay(Hub& hub, Client client, Backend backend, Parameters reported)
     : hub_(hub),
       client_(std::move(client)),
       backend_(std::move(backend)),
       conversation_(std::move(reported)) {
   client_.stream->owner = backend_.stream->owner = this;
+  client_.stream->reset_if_killed();
   surveyed_.number = survey();  // otherwise new sessions could keep a survey going for ever
 }
 
@@ -200,6 +173,7 @@ void Relay::read_answers() {
 
   // Outside a hold, the client gets the server's own message.
   if (fatal && (!move_ || order_ == Order::go || fatal->code != "57P01")) {
+    if (conversation_.unanswered()) return end(fatal->code, fatal->text);
     client_.stream->out += last_words;
     end("", "");
   } else if (fatal || server.ended) {
@@ -269,9 +243,14 @@ void Relay::close(Reason reason, const std::string& detail) {
 
 void Relay::end(std::string_view code, const std::string& text) {
   finished = true;
-  if (!code.empty() && !conversation_.within_answer())
-    client_.stream->out += error_message("FATAL", code, text);
-  say_farewell(hub_, std::move(client_.stream));
+  const bool tells = !code.empty() && !conversation_.within_answer();
+  if (tells && conversation_.unanswered()) {
+    fail_and_say_farewell(
+        hub_, std::move(client_.stream), client_.framer, conversation_, code, text);
+  } else {
+    if (tells) client_.stream->out += error_message("FATAL", code, text);
+    say_farewell(hub_, std::move(client_.stream));
+  }
 
   // A request that is still in the buffer must not run after the client was told of the end.
   if (auto server = std::move(backend_.stream); server && (code.empty() || server->out.empty())) {

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "proxy/arrival.hpp"
+#include "proxy/farewell.hpp"
 #include "proxy/snapshot.hpp"
 
 namespace router::proxy {
@@ -103,8 +104,5 @@ class Relay final : public Task {
   };
   std::unique_ptr<Move> move_;
 };
-
-// Sends the rest of the stream's output, and closes it.
-void say_farewell(Hub& hub, std::unique_ptr<Stream> stream);
 
 }  // namespace router::proxy

@@ -20,6 +20,11 @@ bool would_block() {
   return errno == EAGAIN || errno == EINTR;
 }
 
+void reset_at_close(int socket, bool resets) {
+  const linger option{.l_onoff = resets ? 1 : 0, .l_linger = 0};
+  ::setsockopt(socket, SOL_SOCKET, SO_LINGER, &option, sizeof option);
+}
+
 void trim(std::string& buffer) {
   if (buffer.empty() && buffer.capacity() > idle_capacity) buffer.shrink_to_fit();
 }
@@ -63,6 +68,11 @@ Stream::~Stream() {
   if (tls_ && !ended && !in_handshake()) SSL_shutdown(tls_.get());
   ERR_clear_error();
   poller_.forget(socket());
+  reset_at_close(socket(), false);
+}
+
+void Stream::reset_if_killed() {
+  reset_at_close(socket(), true);
 }
 
 void Stream::start_tls(TlsConnection connection) {

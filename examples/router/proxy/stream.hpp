@@ -46,6 +46,8 @@ class Stream final : Watcher {
 
   // The buffers must be empty.
   void start_tls(TlsConnection connection);
+  // If the process dies, the peer gets a reset. lib/pq repeats its request after an orderly end.
+  void reset_if_killed();
   // Sends what the socket takes of `out`.
   void send();
   // Sends, and waits for the socket. Call it at the end of each advance(). Without `reads`, the peer

@@ -59,6 +59,11 @@ struct ServerError {
   std::string code, text;
 };
 
+// Query, FunctionCall and Sync.
+inline bool gets_ready_for_query(char request) {
+  return request == 'Q' || request == 'F' || request == 'S';
+}
+
 // A message, or a part of a long one.
 struct Piece {
   char type = 0;
