@@ -26,6 +26,14 @@ constexpr const char* digest_of_logins =
     "SELECT sha256(textsend(concat(array_agg(l ORDER BY username)))) FROM ({}) l";
 constexpr const char* admitted_logins = "SELECT username, secret FROM spilo.logins()";
 constexpr const char* refused_logins = "SELECT username, '' AS secret FROM spilo.refused_roles()";
+// An agent of release 0.4 does not create this table.
+constexpr const char* has_served_table =
+    "has_table_privilege(to_regclass('spilo.served'), 'UPDATE')";
+constexpr const char* last_served =
+    "SELECT encode(timestamptz_send(server_start), 'hex') FROM spilo.served";
+constexpr const char* note_serving =
+    "UPDATE spilo.served SET server_start = pg_postmaster_start_time() "
+    "WHERE server_start IS DISTINCT FROM pg_postmaster_start_time()";
 
 // A standby can't notify, so it is asked for a hold more often than the primary.
 constexpr Duration ask_primary_after{1000};
@@ -172,8 +180,9 @@ class Link::Observer {
     report_.resumption = ++resumptions;
     bool listening = false, active = false;
     std::optional<std::int64_t> earlier;
-    report_.connection_limit =
-        std::atol(session.query(proxy::connection_limit_sql).at(0).at(0).c_str());
+    const auto facts =
+        session.query(fmt::format("{}, {}", proxy::connection_limit_sql, has_served_table)).at(0);
+    report_.connection_limit = std::atol(facts.at(0).c_str());
     const auto question = fmt::format(
         "SELECT {}{}, {}", is_lock_free(Lock::hold), and_state, is_lock_free(Lock::survey));
     while (!orders_.closed) {
@@ -187,7 +196,7 @@ class Link::Observer {
         continue;  // a hold may have begun before this
       }
       if (!standby && !active && orders_.resumed == report_.resumption) {
-        become_active(session);
+        become_active(session, facts.at(1) == "t");
         active = true;
         continue;  // the same
       }
@@ -228,14 +237,26 @@ class Link::Observer {
 
   // This router's sessions have their locks and channels again. Those of the other routers get a
   // moment to do the same.
-  void become_active(Session& session) {
+  void become_active(Session& session, bool has_table) {
     report_.overtaken = holders_of(Lock::active, session) > 0;
+    report_.served = has_table ? ask_served(last_served, session) : "";
     take_lock(Lock::present, session);
     const auto deadline = clock_now() + for_other_routers;
     while (!report_.overtaken && holders_of(Lock::present, session) < orders_.routers &&
            clock_now() < deadline)
       wait(Duration(3));
     take_lock(Lock::active, session);
+    if (has_table) ask_served(note_serving, session);
+  }
+
+  // A locked or damaged table closes the sessions with locks or LISTEN, but holds no other client.
+  static std::string ask_served(const char* statement, Session& session) try {
+    const auto rows = session.query(statement);
+    return rows.empty() ? "unknown" : rows[0].at(0);
+  } catch (const std::runtime_error& error) {
+    if (!session.idle()) throw;
+    log_line("WARNING", fmt::format("the table spilo.served can't be used: {}", error.what()));
+    return "unknown";
   }
 
   // PRESENT stays until the session ends, so that a slower router still counts this one.

@@ -31,6 +31,7 @@ class Link {
     // About the last status `resuming`:
     int resumption = 0;      // its number, unique among all links
     bool overtaken = false;  // another router had ACTIVE before resume()
+    std::string served;      // see Plan::served
   };
 
   // `on_change` runs on the link's thread, and never after the destructor.

@@ -12,10 +12,12 @@ constexpr Duration overdue_after = std::chrono::seconds(3);
 constexpr Duration lost_after = std::chrono::seconds(7);
 
 // With the keepalives, the server frees the lock of a router whose machine has died. With the
-// timeout, a locked catalog does not look like a silent server.
+// timeout, a locked catalog does not look like a silent server. Clients wait for the router's one
+// write, so that commit waits for nothing.
 constexpr const char* session_options =
     "-c search_path=pg_catalog -c lock_timeout=200 -c tcp_keepalives_idle=5 "
-    "-c tcp_keepalives_interval=1 -c tcp_keepalives_count=5 -c tcp_user_timeout=10000";
+    "-c tcp_keepalives_interval=1 -c tcp_keepalives_count=5 -c tcp_user_timeout=10000 "
+    "-c synchronous_commit=off -c default_transaction_read_only=off";
 
 }  // namespace
 

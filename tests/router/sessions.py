@@ -370,6 +370,21 @@ def locks(count: int) -> None:
     expect(outcome(lambda: holder.ask("SELECT 1"))[:5] in ("57P01", "08006"), True)
 
 
+def missed_primary(count: int) -> None:
+    """A router is frozen for the whole life of a primary, and is the first one on the next."""
+    missing = [prepared(["SELECT pg_advisory_lock(43)"]), prepared(["LISTEN news"])]
+    plain, other = prepared(["SET a.b = 1"]), prepared(["BEGIN"], 2)
+    do("begin_switchover_and_freeze_drained_router")
+    other.ask("COMMIT")
+    do("end_switchover")
+    expect(other.ask("SELECT pg_try_advisory_xact_lock(43), pg_notify('news', '')"), "t|")
+    do("restart_and_thaw_router")
+    expect(plain.ask("SHOW a.b"), "1")
+    for client in missing:
+        got = outcome(lambda: client.ask("SELECT 1"))
+        expect(got.startswith("57P01") and "other clients" in got, True, got)
+
+
 def reads(count: int) -> None:
     clients = [connect(router, 6435) for router in (1, 1, 2, 2)]
     for client in clients:

@@ -129,15 +129,33 @@ switch_with_md5_and_socket() {
 }
 step_session_logins() { check_sessions logins; }
 
+signal_router() { router_pids 1 spilo | xargs kill "-$1"; }
 switch_over_with_frozen_router() {
-  local processes
-  read -ra processes < <(router_pids 1 spilo | paste -sd ' ')
-  kill -STOP "${processes[@]}"
+  signal_router STOP
   switch_over 1
   soon in_phase 2 serving
-  kill -CONT "${processes[@]}"
+  signal_router CONT
 }
 step_session_locks() { check_sessions locks; }
+
+begin_switchover_and_freeze_drained_router() {
+  need ctl edit-config --force -s postgresql.hold_timeout=600
+  begin_switchover
+  soon is 1 sql "$LEADER" 'SELECT count(*) FROM pg_locks
+    WHERE (classid, objid) = (1936746860, 2) AND granted'
+  signal_router STOP
+}
+restart_and_thaw_router() {
+  router_kill 2
+  operate restart --force demo "$LEADER"
+  signal_router CONT
+  soon has_metric 1 "write_target{server=\"$(node_host "$LEADER"):"
+  soon in_phase 1 serving
+  router_start 2
+  soon admits_session 2 ''
+  need ctl edit-config --force -s postgresql.hold_timeout=
+}
+step_missed_primary() { check_sessions missed_primary; }
 
 step_session_reads() {
   soon both avoids "$LEADER"

@@ -264,7 +264,9 @@ void Relay::adopt_new_server() {
   }
   backend_ = std::move(move_->dial->backend);
   const bool first = snapshot.goes_first();
+  auto origin = snapshot.server_start;
   move_ = std::make_unique<Move>();
+  move_->origin = std::move(origin);
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
   hub_.review_soon();
 
@@ -272,10 +274,14 @@ void Relay::adopt_new_server() {
   if (!first) ++hub_.counts.ports[service()].moved;
 }
 
-// The session has its locks and channels again. It goes on if no client was on the server before.
+// The session has its locks and channels again. It goes on if no client has run since its last
+// server stopped: neither on this server, nor on a primary that this router has missed.
 void Relay::await_turn() {
   if (order_ == Order::wait) return;
-  if (order_ != Order::go || hub_.plan.overtaken) throw Obstacle(Reason::overtaken);
+  const auto& plan = hub_.plan;
+  if (order_ != Order::go || plan.overtaken ||
+      (!plan.served.empty() && plan.served != move_->origin))
+    throw Obstacle(Reason::overtaken);
   ++hub_.counts.ports[service()].moved;
   stage_ = Stage::relaying;
 }

@@ -54,6 +54,9 @@ struct Plan {
   // Not 0: a primary is ready, and waits for the sessions with locks or LISTEN. Counts such waits.
   int resuming = 0;
   bool overtaken = false;  // clients of another router went on before those sessions were back
+  // The last server on which a router had let clients run by then, as Snapshot::server_start names
+  // it. Empty if no router has noted one.
+  std::string served;
   Door door = Door::unopened;
   bool closing = false;  // each session ends at its next safe point
 

@@ -47,7 +47,7 @@ inline constexpr std::array<ReasonText, 20> reason_texts = {{
     {"notifications", "the session could miss a notification"},
     {"capture", "the session's state could not be read"},
     {"busy", "the server stopped before the session was idle and its state was read"},
-    {"overtaken", "other clients reached the new server before the session's locks or LISTEN"},
+    {"overtaken", "other clients went on before the session had its locks or LISTEN again"},
     {"login", "the login to the new server has failed"},
     {"restore", "the session's state could not be restored"},
     {"terminated", "an administrator has terminated the session"},

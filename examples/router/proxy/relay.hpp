@@ -101,6 +101,7 @@ class Relay final : public Task {
     std::optional<Seat> turn;
     std::optional<Dial> dial;
     Time deadline{};
+    std::string origin;  // of a restored session: Snapshot::server_start
   };
   std::unique_ptr<Move> move_;
 };

@@ -35,7 +35,7 @@ constexpr int unfinished_database_mark = 0x7370696c;
 constexpr const char* router_database_mark = "Created by libspilo for its routers";
 
 // Raise this number after a change of the function or grants. Existing clusters then get them, too.
-constexpr int router_objects_version = 2;
+constexpr int router_objects_version = 3;
 
 constexpr const char* router_names_sql = R"(
 SELECT (SELECT NOT {is_ours} FROM pg_roles WHERE rolname = {role}),
@@ -105,6 +105,8 @@ END $$;
 REVOKE ALL ON SCHEMA public FROM PUBLIC;
 CREATE SCHEMA IF NOT EXISTS spilo;
 CREATE TABLE IF NOT EXISTS spilo.privileged_logins (username name PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS spilo.served AS SELECT NULL::timestamptz AS server_start;
+GRANT SELECT, UPDATE ON spilo.served TO {role};
 CREATE OR REPLACE FUNCTION {function} RETURNS TABLE ({columns})
   LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS {query};
 REVOKE ALL ON FUNCTION {function} FROM PUBLIC;
