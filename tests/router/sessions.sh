@@ -162,6 +162,21 @@ step_session_reads() {
   check_sessions reads
 }
 
+on_replicas() { # on_replicas FUNCTION
+  local node
+  for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || need sql "$node" "SELECT $1()"; done
+}
+edit_nodes() { # edit_nodes SED_SCRIPT
+  local node
+  for node in "${NODES[@]}"; do sed -i "$1" "$WORK/$node.yml" && node_kill "$node" HUP; done
+}
+send_reads_to_leader() {
+  edit_nodes '1i tags: {noloadbalance: true}'
+  soon not avoids 1 "$LEADER"
+}
+send_reads_to_replicas() { edit_nodes 1d && soon avoids 1 "$LEADER"; }
+step_lagging_reads() { check_sessions lagging_reads; }
+
 strike_leader() {
   STRUCK=$LEADER
   "$1" "$LEADER"

@@ -10,6 +10,11 @@ namespace {
 constexpr Duration silence_before_capture{20};
 constexpr Duration longest_script = std::chrono::seconds(10);
 constexpr Duration catalog_lifetime = std::chrono::seconds(5);
+// The wait for a replica's replay delays the client, so it is short if the session can stay.
+constexpr Duration short_wait_for_replay{100};
+constexpr Duration long_wait_for_replay = std::chrono::seconds(10);
+constexpr Duration between_positions{20};
+constexpr Duration longest_between_tries = std::chrono::seconds(16);
 constexpr int most_completions = 8;
 constexpr int most_restores = 8;
 constexpr int most_examinations = 8;
@@ -215,9 +220,8 @@ bool Relay::run_restore_script() try {
 
   auto& server = *dial.backend.stream;
   if (!move_->script) {
-    move_->script = restore_script(*move_->snapshot);
-    move_->deadline = clock_now() + longest_script;
-    server.out += move_->script->take_output();
+    move_->awaits_replay_since = reads(service()) ? std::optional(clock_now()) : std::nullopt;
+    send_to_new_server(reads(service()) ? position_script() : restore_script(*move_->snapshot));
   }
   server.flush();
 
@@ -238,11 +242,38 @@ bool Relay::run_restore_script() try {
   });
 
   if (lost) throw Obstacle(Reason::restore, "the new server has closed the connection");
-  if (move_->script->complete()) return true;
+  if (move_->script->complete() && move_->awaits_replay_since) await_replay();
+  if (move_->script->complete()) return !move_->awaits_replay_since;
   if (hub_.reached(move_->deadline)) throw Obstacle(Reason::restore, "the server does not answer");
   return false;
 } catch (const Refusal& refusal) {
   throw Obstacle(move_->script ? Reason::restore : Reason::login, refusal.what());
+}
+
+void Relay::send_to_new_server(Script script) {
+  auto& server = *move_->dial->backend.stream;
+  server.out += script.take_output();
+  server.flush();
+  move_->script = std::move(script);
+  move_->deadline = clock_now() + longest_script;
+  move_->next_try = clock_now() + between_positions;
+}
+
+// A session must not read older data than it has read before.
+void Relay::await_replay() {
+  if (has_caught_up(*move_->snapshot, *move_->script)) {
+    move_->awaits_replay_since.reset();
+    return send_to_new_server(restore_script(*move_->snapshot));
+  }
+
+  move_->turn.reset();
+  const auto patience = may_stay() ? short_wait_for_replay : long_wait_for_replay;
+  if (hub_.reached(*move_->awaits_replay_since + patience)) {
+    move_->next_try = clock_now() + move_->between_tries;
+    move_->between_tries = std::min(2 * move_->between_tries, longest_between_tries);
+    throw Obstacle(Reason::behind);
+  }
+  if (hub_.reached(move_->next_try)) send_to_new_server(position_script());
 }
 
 void Relay::adopt_new_server() {

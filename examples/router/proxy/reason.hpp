@@ -28,13 +28,14 @@ enum class Reason {
   server_lost,
   timeout,
   cancelled_begin,
+  behind,
   router_stop,
 };
 
 struct ReasonText {
   const char *label, *sentence;
 };
-inline constexpr std::array<ReasonText, 20> reason_texts = {{
+inline constexpr std::array<ReasonText, 21> reason_texts = {{
     {"temporary_objects", "the session has temporary objects"},
     {"held_cursor", "the session has a cursor WITH HOLD"},
     {"loaded_library", "the session has used LOAD"},
@@ -54,6 +55,7 @@ inline constexpr std::array<ReasonText, 20> reason_texts = {{
     {"server_lost", "the session's server has failed"},
     {"timeout", "no primary was ready in time"},
     {"cancelled_begin", "a cancelled request may have been the start of this transaction"},
+    {"behind", "the next server has not replayed what the session may have read"},
     {"router_stop", "the router stops"},
 }};
 static_assert(reason_texts.size() == static_cast<std::size_t>(Reason::router_stop) + 1);

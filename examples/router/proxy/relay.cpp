@@ -90,6 +90,8 @@ void Relay::step() {
     if (stage_ != Stage::relaying) return;
     move_.reset();
   }
+  const bool behind = move_ && move_->obstacle && move_->obstacle->reason == Reason::behind;
+  if (behind && (!may_stay() || hub_.reached(move_->next_try))) move_->obstacle.reset();
   if (discard_ == Discard::nothing) forward_requests();
   if (client_.stream->ended) return end("", "");
   if (move_ && order_ != Order::wait && conversation_.at_safe_point()) begin_capture();

@@ -62,6 +62,9 @@ class Relay final : public Task {
   bool may_restore() const;
   void restore();
   bool run_restore_script();
+  void send_to_new_server(Script script);
+  void await_replay();
+  bool may_stay() const { return backend_.stream && hub_.plan.server(backend_.endpoint).hold == 0; }
   void adopt_new_server();
   void await_turn();
   Catalog& catalog() const;
@@ -101,7 +104,10 @@ class Relay final : public Task {
     std::optional<Seat> turn;
     std::optional<Dial> dial;
     Time deadline{};
-    std::string origin;  // of a restored session: Snapshot::server_start
+    std::optional<Time> awaits_replay_since;  // the script asks for the new server's position
+    Time next_try{};              // of that question, or of the move after Reason::behind
+    Duration between_tries{250};  // of the move
+    std::string origin;           // of a restored session: Snapshot::server_start
   };
   std::unique_ptr<Move> move_;
 };

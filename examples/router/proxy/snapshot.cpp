@@ -41,6 +41,11 @@ constexpr const char* identity_sql =
     "SELECT pg_catalog.encode("
     "pg_catalog.timestamptz_send(pg_catalog.pg_postmaster_start_time()), 'hex'), "
     "pg_catalog.current_setting('role'), session_user, current_user";
+// An asynchronous commit is visible before its WAL is written.
+constexpr const char* position_sql =
+    "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() "
+    "ELSE pg_catalog.pg_current_wal_insert_lsn() END OPERATOR(pg_catalog.-) "
+    "'0/0'::pg_catalog.pg_lsn";
 // A listed name with a dot belongs to an extension, and is not a custom parameter.
 constexpr const char* settings_sql =
     "SELECT name, setting, source FROM pg_catalog.pg_settings "
@@ -102,6 +107,13 @@ Names names_in(const Script::Table& table) {
   Findings found;
   for (const auto& row : table) found.add_name(row.at(0));
   return found.names;
+}
+
+// On an empty page, the insert position lies behind the header, and a replica's position before it.
+std::uint64_t position_in(const Script::Table& table) {
+  constexpr std::uint64_t page_size = 8192, longest_page_header = 40;
+  const std::uint64_t position = std::stoull(table.at(0).at(0));
+  return position % page_size <= longest_page_header ? position - position % page_size : position;
 }
 
 Snapshot::Lock lock_of(const Script::Row& row) {
@@ -215,6 +227,7 @@ void Capture::ask_state() {
   script_.run(statements_sql, {Script::own_statement(), std::to_string(largest_state)});
   script_.run(channels_sql);
   script_.run(locks_sql);
+  script_.run(position_sql);
   script_.sync();
   script_.clean_up();
 }
@@ -225,6 +238,7 @@ void Capture::read_state(const Script::Batch& batch) {
   snapshot_.role = identity.at(1);
   snapshot_.session_user = identity.at(2);
   snapshot_.current_user = identity.at(3);
+  snapshot_.position = position_in(batch.tables.at(8));
   snapshot_.examined_names = names_;
   read_settings(batch.tables.at(1), batch.tables.at(3));
 
@@ -311,6 +325,17 @@ void Capture::ask_lock_counts() {
     script_.run(fmt::format(lock_count_sql, lock.suffix, lock.key));
   }
   script_.sync();
+}
+
+Script position_script() {
+  Script script;
+  script.run(position_sql);
+  script.sync();
+  return script;
+}
+
+bool has_caught_up(const Snapshot& snapshot, const Script& script) {
+  return position_in(succeeded(script.batch(0), Reason::restore).tables.at(0)) >= snapshot.position;
 }
 
 Script restore_script(const Snapshot& snapshot) {

@@ -19,6 +19,7 @@ struct Snapshot {
   };
 
   std::string server_start, role, session_user, current_user, encoding;
+  std::uint64_t position = 0;  // in the WAL; the session has seen no later commit
   Parameters settings;
   Names examined_names;  // of custom parameters, with or without a value
   std::vector<Statement> statements;
@@ -73,6 +74,11 @@ class Capture {
   Script script_;
   Snapshot snapshot_;
 };
+
+// Asks a server how much of the WAL its sessions can see.
+Script position_script();
+// Takes that script when it is complete. Throws an Obstacle if it has failed.
+bool has_caught_up(const Snapshot& snapshot, const Script& script);
 
 Script restore_script(const Snapshot& snapshot);
 // Throws an Obstacle unless the complete script has made the state of the snapshot. Returns whether
