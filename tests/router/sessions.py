@@ -4,6 +4,7 @@ import ctypes
 import os
 import pathlib
 import random
+import socket
 import struct
 import sys
 import threading
@@ -14,6 +15,7 @@ from protocol_client import FLUSH, SYNC, Client, Closed, execute, field, message
 
 Request = str | bytes
 PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_FOR_THREADS = 0x4206, 0x4207, 0x40000000
+SO_ATTACH_FILTER = 26
 
 
 def do(command: str) -> str:
@@ -226,6 +228,21 @@ def hung_proxy(count: int) -> None:
     soon(lambda: os.WIFSIGNALED(os.waitpid(thread, WAIT_FOR_THREADS | os.WNOHANG)[1]), True)
     expect(outcome(client.results)[:5], "reset")
     expect(connect().ask("SELECT 1"), "1")
+
+
+def vanished_client(count: int) -> None:
+    """A client that acknowledges no answer loses its lock. One that only reads none keeps its own."""
+    slow, gone = (prepared([f"SELECT pg_advisory_lock({key})", "LISTEN news"]) for key in (44, 45))
+    slow.send(query("SELECT repeat('x', 1000) FROM generate_series(1, 50000)"))
+    # A socket filter with one instruction, which drops each packet.
+    drop = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
+    program = struct.pack("HP", 1, ctypes.addressof(drop))
+    gone.socket.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
+    # Unlike the answer to a query, a notification needs no packet of the client.
+    other = connect()
+    other.ask("NOTIFY news")
+    soon(lambda: other.ask("SELECT pg_try_advisory_xact_lock(45)"), "t")
+    expect((len(slow.results()), slow.ask("SELECT pg_advisory_unlock(44)")), (50000, "t"))
 
 
 def in_background(action: Callable[[], object]) -> threading.Thread:

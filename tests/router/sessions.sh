@@ -76,6 +76,7 @@ begin_survey() {
     -c 'SELECT pg_advisory_lock(1936746860, 6)' -c 'SELECT pg_advisory_lock(1936746860, 5)'
 }
 step_session_survey() { check_sessions survey; }
+step_vanished_client() { check_sessions vanished_client; }
 admit_without_tls() { reload_router 's/^  access:/&\n  - hostnossl template1 app all scram-sha-256/'; }
 step_hung_proxy() { check_sessions hung_proxy; }
 

@@ -20,6 +20,7 @@ constexpr std::size_t spare_arrivals = 100;
 constexpr std::size_t most_named_sessions = 100;
 // A survey ends without the sessions that reach no safe point in this time.
 constexpr Duration for_busy_sessions{250};
+constexpr Duration between_client_checks = std::chrono::seconds(5);
 
 void limit_names(StuckSessions& stuck) {
   while (stuck.size() > most_named_sessions) stuck.erase(stuck.begin());
@@ -96,6 +97,7 @@ class Proxy::Loop {
     callbacks_.on_life();
     take_plan();
     tend_doors();
+    check_clients();
 
     std::erase_if(hub_.others, [](const auto& task) { return task->finished; });
     hub_.request_awaits_restore = has_request_awaiting_restore();
@@ -112,6 +114,12 @@ class Proxy::Loop {
       return !entry.second.names && entry.second.searching.taken() == 0;
     });
     publish();
+  }
+
+  void check_clients() {
+    if (clock_now() < next_client_check_) return;
+    next_client_check_ = clock_now() + between_client_checks;
+    for (const auto& [key, relay] : hub_.relays) relay->check_client();
   }
 
   bool has_request_awaiting_restore() const {
@@ -226,6 +234,7 @@ class Proxy::Loop {
   std::list<Callback> doors_;  // for each listener
   Complaint about_doors_;
   bool stopped_ = false;
+  Time next_client_check_{};
   Hub hub_;
   std::list<std::unique_ptr<Arrival>> arrivals_;
 };

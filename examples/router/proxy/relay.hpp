@@ -15,6 +15,10 @@ class Relay final : public Task {
   // Tells the client the reason, and counts it.
   void close(Reason reason, const std::string& detail = "");
 
+  void check_client() {
+    if (!finished) client_.stream->end_if_peer_is_gone();
+  }
+
   bool runs_request() const { return stage_ == Stage::relaying && conversation_.unanswered(); }
   // Answers a request that the server has not seen with 57014, unless another request follows it.
   void cancel_held_request();

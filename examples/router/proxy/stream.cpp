@@ -15,6 +15,7 @@ namespace router::proxy {
 namespace {
 
 constexpr std::size_t idle_capacity = 2048;
+constexpr std::uint32_t longest_silence_ms = 25'000;  // as with the keepalives
 
 bool would_block() {
   return errno == EAGAIN || errno == EINTR;
@@ -73,6 +74,16 @@ Stream::~Stream() {
 
 void Stream::reset_if_killed() {
   reset_at_close(socket(), true);
+}
+
+// TCP_USER_TIMEOUT would also end the connection of a living peer that only does not read. Such a peer
+// answers each probe.
+void Stream::end_if_peer_is_gone() {
+  tcp_info state{};
+  socklen_t size = sizeof state;
+  if (ended || ::getsockopt(socket(), IPPROTO_TCP, TCP_INFO, &state, &size) != 0) return;
+  const bool unanswered = state.tcpi_retransmits >= 3 || state.tcpi_probes >= 3;
+  if (unanswered && state.tcpi_last_ack_recv >= longest_silence_ms) end("the peer does not answer");
 }
 
 void Stream::start_tls(TlsConnection connection) {

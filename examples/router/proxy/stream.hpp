@@ -48,6 +48,8 @@ class Stream final : Watcher {
   void start_tls(TlsConnection connection);
   // If the process dies, the peer gets a reset. lib/pq repeats its request after an orderly end.
   void reset_if_killed();
+  // Ends the stream if its peer has long acknowledged nothing. Keepalives cover only an idle socket.
+  void end_if_peer_is_gone();
   // Sends what the socket takes of `out`.
   void send();
   // Sends, and waits for the socket. Call it at the end of each advance(). Without `reads`, the peer
