@@ -1,5 +1,6 @@
 #include "settings.hpp"
 
+#include <arpa/inet.h>
 #include <unistd.h>
 #include <yaml-cpp/yaml.h>
 
@@ -18,6 +19,8 @@
 
 namespace router {
 namespace {
+
+using namespace std::chrono_literals;
 
 struct Key {
   std::string_view name, fallback, meaning;
@@ -69,6 +72,20 @@ std::string variable_of(std::string_view key,
 
 bool has_key(std::span<const Key> keys, std::string_view name) {
   return std::ranges::find(keys, name, &Key::name) != keys.end();
+}
+
+bool is_ipv6(const std::string& host) {
+  return host.find(':') != host.npos;
+}
+
+bool is_listen_address(const std::string& host) {
+  in6_addr bytes{};
+  if (!is_ipv6(host)) return host == "*" || ::inet_pton(AF_INET, host.c_str(), &bytes) == 1;
+  return ::inet_pton(AF_INET6, host.substr(0, host.find('%')).c_str(), &bytes) == 1;
+}
+
+bool includes_address(const std::string& wide, const std::string& host) {
+  return wide == "*" || wide == host || wide == (is_ipv6(host) ? "::" : "0.0.0.0");
 }
 
 struct Entry {
@@ -143,11 +160,21 @@ class Given {
   }
 
   std::int64_t bytes(const std::string& key) const {
-    const std::map<std::string_view, int> shifts = {{"", 0}, {"kB", 10}, {"MB", 20}, {"GB", 30}};
-    const auto [value, unit] = leading_number(text(key));
-    if (value < 0 || !shifts.contains(unit) || value > INT64_MAX >> shifts.at(unit))
-      refuse(key, "a number of bytes, kB, MB or GB");
-    return value << shifts.at(unit);
+    const auto value = spilo::parse_bytes(spilo::json::Value(text(key)));
+    if (!value || *value < 0) refuse(key, "a number of bytes, or a size such as 16MB");
+    return *value;
+  }
+
+  Duration time(const std::string& key,
+                std::chrono::seconds least,
+                std::chrono::seconds most) const {
+    const auto value = spilo::parse_duration(spilo::json::Value(text(key)));
+    if (!value || *value < least || *value > most)
+      refuse(key,
+             fmt::format("from {} to {} seconds, or such a time with a unit, as in 2min",
+                         least.count(),
+                         most.count()));
+    return std::chrono::duration_cast<Duration>(*value);
   }
 
   Endpoint endpoint(const std::string& key) const {
@@ -158,6 +185,7 @@ class Given {
 
     std::string host(all.substr(0, colon));
     std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
+    if (!is_listen_address(host)) refuse(key, "ADDRESS:PORT, with an IP address or *");
     return {host, static_cast<int>(port)};
   }
 
@@ -212,7 +240,12 @@ class Given {
 Place place_of(const Given& given, const Values& variables) {
   Place place;
   place.listen = split(given.text("listen"), ",\n");
-  if (place.listen.empty()) given.refuse("listen", "a list of IP addresses, or *");
+  if (place.listen.empty() || !std::ranges::all_of(place.listen, is_listen_address))
+    given.refuse("listen", "* or a list of IP addresses, without host names and ports");
+  for (const auto& host : place.listen)
+    for (const auto& other : place.listen)
+      if (&host != &other && includes_address(other, host))
+        given.refuse("listen", fmt::format("a list that covers {} only once", host));
   place.status = given.endpoint("status_listen");
 
   const bool pooling = given.text("pooling").empty() ? given.has_store() : given.flag("pooling");
@@ -380,8 +413,7 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
     if (name.find('.') == name.npos)
       given.refuse("custom_parameters", "a list of names with a dot, such as app.tenant");
 
-  settings.policy.failover_timeout =
-      std::chrono::seconds(given.number("failover_timeout", 1, 3600));
+  settings.policy.failover_timeout = given.time("failover_timeout", 1s, 1h);
   settings.policy.max_lag = given.bytes("max_lag");
   settings.policy.zone = top_level_text("site", documents, variables);
   if (const auto problem = spilo::zone_name_problem(settings.policy.zone); !problem.empty())
@@ -389,7 +421,7 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
   // PgBouncer compares a server's certificate with the whole list of hosts, as if it were one name.
   settings.policy.several_readers =
       settings.account.sslmode != "verify-full" || !settings.place.ports.contains(Service::read);
-  settings.shutdown_timeout = std::chrono::seconds(given.number("shutdown_timeout", 0, 86400));
+  settings.shutdown_timeout = given.time("shutdown_timeout", 0s, 24h);
 
   settings.pool_size = given.number("pool_size", 1, 100'000);
   settings.max_clients = given.number("max_clients", 1, 1'000'000);

@@ -41,6 +41,14 @@ TEST_CASE("router: variables override the file") {
   CHECK(settings.pgbouncer == Values{{"verbose", "1"}, {"server_lifetime", "5"}});
 }
 
+TEST_CASE("router: times and sizes take the units of a node's file") {
+  const auto settings =
+      router_settings("router: {failover_timeout: 2min, shutdown_timeout: 500ms, max_lag: 1.5 GB}");
+  CHECK(settings.policy.failover_timeout.count() == 120'000);
+  CHECK(settings.shutdown_timeout.count() == 500);
+  CHECK(settings.policy.max_lag == 3 << 29);
+}
+
 TEST_CASE("router: its zone is the top-level setting site") {
   CHECK(router_settings("{}", {}).policy.zone.empty());
   CHECK(router_settings("site: a", {{"PATRONI_SITE", ""}}).policy.zone == "a");
@@ -89,6 +97,11 @@ TEST_CASE("router: a wrong setting is refused with its cure") {
       {"pool_size: 99999999999999999999", "whole number"},
       {"max_lag: 5s", "bytes"},
       {"status_listen: 8009", "ADDRESS:PORT"},
+      {"status_listen: 'localhost:8009'", "an IP address"},
+      {"listen: localhost", "without host names"},
+      {"listen: '127.0.0.1:6434'", "without host names and ports"},
+      {"listen: ['*', '::1']", "covers ::1 only once"},
+      {"failover_timeout: 2h", "from 1 to 3600 seconds"},
       {"keyfile: k", "certfile"},
       {"pgbouncer: {auth_type: any}", "router itself sets"},
       {"pgbouncer: ['%include x=y']", "NAME=VALUE"},

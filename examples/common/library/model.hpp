@@ -4,4 +4,5 @@
 #include "model/etcd_version.hpp"
 #include "model/session_timeouts.hpp"
 #include "model/verification.hpp"
+#include "model/written_values.hpp"
 #include "model/zone_name.hpp"
