@@ -119,7 +119,7 @@ struct Link::Shared {
     proxy::Progress::Drain drain;
     proxy::Progress::Survey survey;
     int resumed = 0;
-    long routers = 0;
+    long routers = 0, role_question = 0;
     bool expects_promotion = false;
     bool closed = false;
   };
@@ -210,7 +210,10 @@ class Link::Observer {
       publish(standby ? Status::standby : active ? Status::primary : Status::resuming);
 
       const bool promoting = standby && orders_.member.part == Member::Part::leader;
-      const auto usual = between_questions(standby);
+      auto usual = between_questions(standby);
+      if (is_asked_for_roles())
+        usual = std::clamp(
+            std::chrono::ceil<Duration>(earliest_logins_ - clock_now()), Duration(0), usual);
       wait(promoting || report_.survey != 0 ? soon() : usual, session.socket());
     }
   }
@@ -293,12 +296,26 @@ class Link::Observer {
     return payload.has_value();
   }
 
-  // PostgreSQL has no trigger for roles, so the router has to ask.
-  void refresh_logins(Session& session) try {
-    if (!orders_.member.leads()) return report_.logins.reset();
-    if (clock_now() < next_logins_) return;
-    next_logins_ = clock_now() + ask_primary_after;
+  bool is_asked_for_roles() const {
+    return orders_.member.leads() && orders_.role_question != report_.role_question;
+  }
 
+  // PostgreSQL has no trigger for roles, so the router has to ask. Any client can make it ask, so a
+  // pause limits the load on the server.
+  void refresh_logins(Session& session) {
+    if (!orders_.member.leads()) return report_.logins.reset();
+    const auto began = clock_now();
+    if (began < (is_asked_for_roles() ? earliest_logins_ : next_logins_)) return;
+
+    read_logins(session);
+    report_.role_question = orders_.role_question;
+    const auto now = clock_now();
+    next_logins_ = began + ask_primary_after;
+    earliest_logins_ =
+        now + std::clamp<Time::duration>(4 * (now - began), Duration(20), ask_primary_after);
+  }
+
+  void read_logins(Session& session) try {
     const auto* list = orders_.account.has_store ? admitted_logins : refused_logins;
     const auto digest = session.query(fmt::format(digest_of_logins, list)).at(0).at(0);
     if (report_.logins && digest == digest_) return;
@@ -326,7 +343,7 @@ class Link::Observer {
         status == Status::stopping && !(drain.hold == report_.hold && drain.idle && drain.ready);
     if (changed || draining || before.seen.hold_limit != report_.seen.hold_limit ||
         before.logins != report_.logins || before.resumption != report_.resumption ||
-        before.survey != report_.survey)
+        before.survey != report_.survey || before.role_question != report_.role_question)
       shared_->on_change();
   }
 
@@ -366,7 +383,7 @@ class Link::Observer {
   Shared::Orders orders_;
   Report report_;
   Time last_change_ = clock_now();
-  Time next_logins_{};
+  Time next_logins_{}, earliest_logins_{};
   std::string digest_;
   bool unsurveyed_ = false;  // the session has that lock, and names no stuck session
   Complaint about_server_, about_logins_;
@@ -415,6 +432,11 @@ void Link::confirm(const proxy::Progress::Drain& drain) {
 void Link::confirm(const proxy::Progress::Survey& survey) {
   const std::lock_guard lock(shared_->mutex);
   if (std::exchange(shared_->orders.survey, survey) != survey) shared_->wake();
+}
+
+void Link::ask_for_roles(long question) {
+  const std::lock_guard lock(shared_->mutex);
+  if (std::exchange(shared_->orders.role_question, question) != question) shared_->wake();
 }
 
 void Link::resume(int resumption, long routers) {

@@ -22,6 +22,7 @@ class Link {
     long connection_limit = 0;             // for roles that are not superusers; 0: unknown
     int hold = 0;                          // counts the holds
     std::shared_ptr<const Logins> logins;  // only from the leader
+    long role_question = 0;                // the last one before `logins` was read
     Endpoint address;                      // the one of `addresses` that has answered
     int survey = 0;  // the number of the running one, unique among all links; 0: none
     // About the last hold:
@@ -52,6 +53,8 @@ class Link {
   void confirm(const proxy::Progress::Drain& drain);
   // Answers a survey.
   void confirm(const proxy::Progress::Survey& survey);
+  // Makes the leader's link read the roles soon, if the number is new.
+  void ask_for_roles(long question);
   // Ends the status `resuming`, after a short wait for this number of routers.
   void resume(int resumption, long routers);
 

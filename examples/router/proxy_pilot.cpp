@@ -35,6 +35,7 @@ void ProxyPilot::follow(const Routes& routes,
     if (!routes.write.servers.contains(endpoint)) continue;
     if (report.seen.status == Observation::Status::resuming) plan_.resuming = report.resumption;
     plan_.overtaken = report.overtaken;
+    plan_.role_question = report.role_question;
     plan_.served = report.served;
   }
 

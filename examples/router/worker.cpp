@@ -99,6 +99,8 @@ class Worker {
     for (const auto& [endpoint, survey] : progress.surveys)
       if (links_.contains(endpoint)) links_.at(endpoint).confirm(survey);
     resume_leader(routes, reports, progress);
+    for (const auto& member : members_.all())
+      if (member.leads()) links_.at(member.endpoint).ask_for_roles(progress.role_question);
     forget_departed(routes, reports, progress);
     if (routes.write.phase != journal_.phase()) shrink_at_ = now + settled_after;
     journal_.record(routes, servers, now);

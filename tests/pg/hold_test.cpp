@@ -177,6 +177,7 @@ TEST_CASE_FIXTURE(RoutedPrimary, "routers: they get the secrets of ordinary, val
     CREATE ROLE disabled PASSWORD 'p';
     CREATE ROLE without_password LOGIN;
     CREATE ROLE dba LOGIN NOINHERIT PASSWORD 'p' IN ROLE super;
+    CREATE ROLE deputy LOGIN NOINHERIT PASSWORD 'p' IN ROLE dba;
     CREATE ROLE loader LOGIN PASSWORD 'p' IN ROLE pg_read_server_files)"));
   auto router = join();
   const char* all = "SELECT string_agg(username, ' ' ORDER BY username) FROM spilo.logins()";
@@ -187,6 +188,13 @@ TEST_CASE_FIXTURE(RoutedPrimary, "routers: they get the secrets of ordinary, val
   CHECK(router.ask(allow) == Contains("permission denied"));
   CHECK(PlainSession(node, "super", node.options.superuser.password).ask(allow) == "");
   CHECK(router.ask(all) == "app dba expiring");
+
+  // A comparison of each pair of roles would take minutes.
+  REQUIRE_OK(
+      node.sql("DO $$ BEGIN FOR n IN 1..20000 LOOP EXECUTE format('CREATE ROLE r%s LOGIN PASSWORD "
+               "%L', n, 'md5' || md5('')); END LOOP; END $$"));
+  CHECK(router.ask("SET statement_timeout = '10s'") == "");
+  CHECK(router.ask("SELECT count(*) FROM spilo.logins()") == "20003");
 }
 
 TEST_CASE_FIXTURE(RoutedPrimary,

@@ -360,6 +360,14 @@ def logins(count: int) -> None:
     expect("57P01" in (got := outcome(lambda: changed.ask("SELECT 1"))) and "login" in got, True)
 
 
+def new_roles(count: int) -> None:
+    for number in range(5):
+        do(f"create_role new{number}")
+        client = connect(user=f"new{number}", password="x")
+        expect(client.ask("SELECT 1"), "1")
+        client.close()
+
+
 def locks(count: int) -> None:
     """Clients of one router neither take a lock of the other's session nor notify unheard."""
     holder = prepared(["SELECT pg_advisory_lock(42)", "LISTEN news"])

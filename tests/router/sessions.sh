@@ -130,6 +130,9 @@ switch_with_md5_and_socket() {
 }
 step_session_logins() { check_sessions logins; }
 
+create_role() { need sql "$LEADER" "CREATE ROLE $1 LOGIN PASSWORD 'x'"; }
+step_new_roles() { check_sessions new_roles; }
+
 signal_router() { router_pids 1 spilo | xargs kill "-$1"; }
 switch_over_with_frozen_router() {
   signal_router STOP

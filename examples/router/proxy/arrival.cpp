@@ -8,6 +8,7 @@ namespace {
 
 constexpr char tls_handshake = 0x16;
 constexpr Duration to_authenticate = std::chrono::seconds(60);
+constexpr Duration to_read_roles = std::chrono::seconds(3);
 constexpr Duration to_get_server = std::chrono::seconds(120);
 
 }  // namespace
@@ -105,10 +106,22 @@ void Arrival::begin_login() {
                               peer_.tls ? "SSL encryption" : "no encryption"));
   if (method == Method::password && !peer_.is_private())
     throw Refusal("28000", "the method password requires TLS, loopback or a Unix socket");
-  if (!plan.logins) return;
+  if (!plan.logins || awaits_role()) return;
 
   login_.emplace(client_.identity, method, plan.secret_of(identity.user));
   client_.stream->out += login_->challenge();
+}
+
+// The role may be newer than the list.
+bool Arrival::awaits_role() {
+  const auto& plan = hub_.plan;
+  if (plan.logins_are_refused || plan.logins->contains(client_.identity.user)) return false;
+  if (role_question_ == 0) {
+    role_question_ = ++hub_.role_question;
+    role_deadline_ = clock_now() + to_read_roles;
+    hub_.review_soon();
+  }
+  return plan.role_question < role_question_ && !hub_.reached(role_deadline_);
 }
 
 void Arrival::authenticate() {

@@ -26,6 +26,7 @@ class Arrival final : public Task {
   bool read_packet();
   void answer_encryption(bool tls);
   void begin_login();
+  bool awaits_role();
   void authenticate();
   void connect();
   void become_session();
@@ -34,7 +35,8 @@ class Arrival final : public Task {
   Hub& hub_;
   Client client_;
   Peer peer_;
-  Time deadline_;
+  Time deadline_, role_deadline_{};
+  long role_question_ = 0;
   bool direct_tls_ = false, asked_tls_ = false, asked_gss_ = false;
   std::optional<Startup> startup_;
   std::optional<ClientLogin> login_;

@@ -66,6 +66,7 @@ struct Hub {
   std::string run_dir;
   Time next_review{};
   std::size_t read_turn = 0;
+  long role_question = 0;
 
   std::map<Service, Seats> clients;
   std::map<std::tuple<Service, std::string, std::string>, Seats> pools;  // by role and database

@@ -61,6 +61,7 @@ struct Plan {
   bool closing = false;  // each session ends at its next safe point
 
   std::shared_ptr<const Logins> logins;
+  long role_question = 0;           // `logins` was read after this Progress::role_question
   bool logins_are_refused = false;  // the router knows no secrets, and admits all other roles
   std::shared_ptr<const AccessRules> access;
   std::shared_ptr<const Tls> tls;
@@ -97,6 +98,7 @@ struct Progress {
   std::map<Endpoint, Drain> drains;
   std::map<Endpoint, Survey> surveys;  // only those that have ended
   int resumed = 0;                     // the last Plan::resuming that is done
+  long role_question = 0;              // counts the logins of roles that Plan::logins lacks
   Endpoints used;
   bool operator==(const Progress&) const = default;
 };

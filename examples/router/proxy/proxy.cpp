@@ -134,7 +134,7 @@ class Proxy::Loop {
   }
 
   void publish() {
-    Progress progress{.resumed = hub_.plan.resuming};
+    Progress progress{.resumed = hub_.plan.resuming, .role_question = hub_.role_question};
     for (const auto& [endpoint, server] : hub_.plan.servers) {
       if (server.hold != 0) progress.drains[endpoint].hold = server.hold;
       if (server.survey != 0) progress.surveys[endpoint].number = server.survey;

@@ -57,13 +57,16 @@ SELECT a.rolpassword, a.rolcanlogin AND 'spilo.{key}=' || {stamp} = ANY (rolconf
 FROM pg_roles JOIN pg_authid a USING (oid) WHERE a.rolname = {role} AND {is_ours})";
 
 // A condition on the row `a` of pg_authid. The rewind role and the three predefined roles can read
-// or write each file of the server.
+// or write each file of the server. The search begins at these few roles, because pg_has_role() for
+// each pair of roles takes seconds with 10,000 roles.
 constexpr const char* is_refused_role = R"((
   a.oid IN (SELECT oid FROM pg_roles, unnest(rolconfig) s WHERE s ~ '^spilo[.](router|proxy)=')
-  OR a.rolname NOT IN (SELECT username FROM spilo.privileged_logins) AND EXISTS (
-    SELECT FROM pg_authid p WHERE pg_has_role(a.oid, p.oid, 'MEMBER')
-      AND (p.rolsuper OR p.rolreplication OR p.rolname IN
-        ({}, 'pg_read_server_files', 'pg_write_server_files', 'pg_execute_server_program')))))";
+  OR a.rolname NOT IN (SELECT username FROM spilo.privileged_logins) AND a.oid IN (
+    WITH RECURSIVE privileged (id) AS (
+      SELECT oid FROM pg_authid WHERE rolsuper OR rolreplication OR rolname IN
+        ({}, 'pg_read_server_files', 'pg_write_server_files', 'pg_execute_server_program')
+      UNION SELECT member FROM pg_auth_members JOIN privileged ON roleid = id)
+    TABLE privileged)))";
 
 constexpr const char* admitted_logins_sql = R"(
 SELECT rolname::text, rolpassword, nullif(rolvaliduntil, 'infinity')
@@ -108,7 +111,8 @@ CREATE TABLE IF NOT EXISTS spilo.privileged_logins (username name PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS spilo.served AS SELECT NULL::timestamptz AS server_start;
 GRANT SELECT, UPDATE ON spilo.served TO {role};
 CREATE OR REPLACE FUNCTION {function} RETURNS TABLE ({columns})
-  LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS {query};
+  LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+  AS {query};
 REVOKE ALL ON FUNCTION {function} FROM PUBLIC;
 GRANT USAGE ON SCHEMA spilo TO {role};
 GRANT EXECUTE ON FUNCTION {function} TO {role};
