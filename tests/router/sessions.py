@@ -49,7 +49,10 @@ def soon(question: Callable[[], object], wanted: object) -> None:
 SET_BY_BIND = parse("", "SELECT set_config($1, $2, false)") + execute("", "app.tenant", "2")
 COUNT_LOCK = "SELECT pg_advisory_unlock({0}), pg_advisory_unlock({0}), pg_advisory_unlock({0})"
 DECLARE = "BEGIN; DECLARE c CURSOR FOR SELECT 7"
-REDECLARE = parse("d", "DECLARE c CURSOR FOR SELECT 8") + execute("d")
+COMMIT = parse("commit", "COMMIT") + execute("commit")  # keeps the unnamed statement
+REDECLARE = b"".join(
+    parse("", sql) + execute("") for sql in ("BEGIN", "DECLARE c CURSOR FOR SELECT 8")
+)
 FETCH = parse("f", "FETCH c")
 IN_TOKYO = parse("", "SET LOCAL timezone = 'Asia/Tokyo'") + execute("")
 MIDNIGHT = parse("s", "SELECT timestamptz '2027-01-01' = '2027-01-01 00:00+09'")
@@ -74,10 +77,10 @@ MOVED: list[tuple[list[Request], Request, str]] = [
     ([parse("", "SELECT nonsense")], "SELECT 1", "1"),
     ([parse("", "SELECT nonsense") + query("SELECT 2")], "SELECT 1", "1"),
     ([IN_TOKYO + MIDNIGHT, "DISCARD PLANS"], IN_TOKYO + execute("s"), "t"),
-    ([DECLARE, FETCH, "COMMIT"], REDECLARE + execute("f"), "8"),
+    ([DECLARE, FETCH, "COMMIT"], REDECLARE + execute("f") + COMMIT, "8"),
     ([DECLARE, FETCH, parse("e", "EXECUTE f"), "COMMIT"], execute("e"), "34000"),
     ([DECLARE, parse("f", ';/* /* a */ */ -- b\nfetch"c"'), "COMMIT"], execute("f"), "34000"),
-    ([REDECLARE + parse("", "FETCH c")], execute(""), "34000"),
+    ([DECLARE, parse("", "FETCH c"), COMMIT], execute(""), "34000"),
     (["PREPARE p (int) AS SELECT $1 + 3"], "EXECUTE p (1)", "4"),
     (["PREPARE p AS SELECT 1", "DEALLOCATE p"], "EXECUTE p", "26000"),
     (['LISTEN "a ""b"'], "SELECT pg_listening_channels()", 'a "b'),
