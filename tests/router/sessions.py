@@ -401,10 +401,8 @@ def locks(count: int) -> None:
 def missed_primary(count: int) -> None:
     """A router is frozen for the whole life of a primary, and is the first one on the next."""
     missing = [prepared(["SELECT pg_advisory_lock(43)"]), prepared(["LISTEN news"])]
-    plain, other = prepared(["SET a.b = 1"]), prepared(["BEGIN"], 2)
-    do("begin_switchover_and_freeze_drained_router")
-    other.ask("COMMIT")
-    do("end_switchover")
+    plain, other = prepared(["SET a.b = 1"]), connect(2)
+    do("switch_over_with_frozen_drained_router")
     expect(other.ask("SELECT pg_try_advisory_xact_lock(43), pg_notify('news', '')"), "t|")
     do("restart_and_thaw_router")
     expect(plain.ask("SHOW a.b"), "1")

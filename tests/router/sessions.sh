@@ -142,12 +142,12 @@ switch_over_with_frozen_router() {
 }
 step_session_locks() { check_sessions locks; }
 
-begin_switchover_and_freeze_drained_router() {
-  need ctl edit-config --force -s postgresql.hold_timeout=600
-  begin_switchover
-  soon is 1 sql "$LEADER" 'SELECT count(*) FROM pg_locks
-    WHERE (classid, objid) = (1936746860, 2) AND granted'
+switch_over_with_frozen_drained_router() {
+  begin_hold 600000
   signal_router STOP
+  end_session holder
+  soon in_phase 2 serving
+  switch_over 1
 }
 restart_and_thaw_router() {
   router_kill 2
@@ -157,7 +157,6 @@ restart_and_thaw_router() {
   soon in_phase 1 serving
   router_start 2
   soon admits_session 2 ''
-  need ctl edit-config --force -s postgresql.hold_timeout=
 }
 step_missed_primary() { check_sessions missed_primary; }
 
