@@ -76,6 +76,8 @@ begin_survey() {
     -c 'SELECT pg_advisory_lock(1936746860, 6)' -c 'SELECT pg_advisory_lock(1936746860, 5)'
 }
 step_session_survey() { check_sessions survey; }
+step_vanished_client() { check_sessions vanished_client; }
+admit_without_tls() { reload_router 's/^  access:/&\n  - hostnossl template1 app all scram-sha-256/'; }
 step_hung_proxy() { check_sessions hung_proxy; }
 
 begin_switchover() {
@@ -98,6 +100,7 @@ terminate_backend() {
   soon is 0 backends "pid = $1"
 }
 step_session_cancels() { check_sessions cancels; }
+step_cancelled_begins() { check_sessions cancelled_begins; }
 
 trusts() { is 1 sql "$1" "SELECT count(*) FROM pg_hba_file_rules WHERE auth_method = 'trust'"; }
 create_login_roles() {
@@ -127,20 +130,55 @@ switch_with_md5_and_socket() {
 }
 step_session_logins() { check_sessions logins; }
 
+create_role() { need sql "$LEADER" "CREATE ROLE $1 LOGIN PASSWORD 'x'"; }
+step_new_roles() { check_sessions new_roles; }
+
+signal_router() { router_pids 1 spilo | xargs kill "-$1"; }
 switch_over_with_frozen_router() {
-  local processes
-  read -ra processes < <(router_pids 1 spilo | paste -sd ' ')
-  kill -STOP "${processes[@]}"
+  signal_router STOP
   switch_over 1
   soon in_phase 2 serving
-  kill -CONT "${processes[@]}"
+  signal_router CONT
 }
 step_session_locks() { check_sessions locks; }
+
+switch_over_with_frozen_drained_router() {
+  begin_hold 600000
+  signal_router STOP
+  end_session holder
+  soon in_phase 2 serving
+  switch_over 1
+}
+restart_and_thaw_router() {
+  router_kill 2
+  operate restart --force demo "$LEADER"
+  signal_router CONT
+  soon has_metric 1 "write_target{server=\"$(node_host "$LEADER"):"
+  soon in_phase 1 serving
+  router_start 2
+  soon admits_session 2 ''
+}
+step_missed_primary() { check_sessions missed_primary; }
 
 step_session_reads() {
   soon both avoids "$LEADER"
   check_sessions reads
 }
+
+on_replicas() { # on_replicas FUNCTION
+  local node
+  for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || need sql "$node" "SELECT $1()"; done
+}
+edit_nodes() { # edit_nodes SED_SCRIPT
+  local node
+  for node in "${NODES[@]}"; do sed -i "$1" "$WORK/$node.yml" && node_kill "$node" HUP; done
+}
+send_reads_to_leader() {
+  edit_nodes '1i tags: {noloadbalance: true}'
+  soon not avoids 1 "$LEADER"
+}
+send_reads_to_replicas() { edit_nodes 1d && soon avoids 1 "$LEADER"; }
+step_lagging_reads() { check_sessions lagging_reads; }
 
 strike_leader() {
   STRUCK=$LEADER
@@ -149,6 +187,7 @@ strike_leader() {
 }
 revive_leader() { await_successor "$STRUCK" && revive "$STRUCK"; }
 step_session_crash() { check_sessions crash; }
+step_open_requests() { check_sessions open_requests; }
 
 count_workers() { router_pids 1 spilo-worker | wc -l; }
 replace_worker() { # replace_worker COMMAND…: the earlier worker has a session, so it stays

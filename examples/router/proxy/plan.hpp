@@ -54,10 +54,14 @@ struct Plan {
   // Not 0: a primary is ready, and waits for the sessions with locks or LISTEN. Counts such waits.
   int resuming = 0;
   bool overtaken = false;  // clients of another router went on before those sessions were back
+  // The last server on which a router had let clients run by then, as Snapshot::server_start names
+  // it. Empty if no router has noted one.
+  std::string served;
   Door door = Door::unopened;
   bool closing = false;  // each session ends at its next safe point
 
   std::shared_ptr<const Logins> logins;
+  long role_question = 0;           // `logins` was read after this Progress::role_question
   bool logins_are_refused = false;  // the router knows no secrets, and admits all other roles
   std::shared_ptr<const AccessRules> access;
   std::shared_ptr<const Tls> tls;
@@ -94,6 +98,7 @@ struct Progress {
   std::map<Endpoint, Drain> drains;
   std::map<Endpoint, Survey> surveys;  // only those that have ended
   int resumed = 0;                     // the last Plan::resuming that is done
+  long role_question = 0;              // counts the logins of roles that Plan::logins lacks
   Endpoints used;
   bool operator==(const Progress&) const = default;
 };

@@ -27,13 +27,15 @@ enum class Reason {
   terminated,
   server_lost,
   timeout,
+  cancelled_begin,
+  behind,
   router_stop,
 };
 
 struct ReasonText {
   const char *label, *sentence;
 };
-inline constexpr std::array<ReasonText, 19> reason_texts = {{
+inline constexpr std::array<ReasonText, 21> reason_texts = {{
     {"temporary_objects", "the session has temporary objects"},
     {"held_cursor", "the session has a cursor WITH HOLD"},
     {"loaded_library", "the session has used LOAD"},
@@ -46,12 +48,14 @@ inline constexpr std::array<ReasonText, 19> reason_texts = {{
     {"notifications", "the session could miss a notification"},
     {"capture", "the session's state could not be read"},
     {"busy", "the server stopped before the session was idle and its state was read"},
-    {"overtaken", "other clients reached the new server before the session's locks or LISTEN"},
+    {"overtaken", "other clients went on before the session had its locks or LISTEN again"},
     {"login", "the login to the new server has failed"},
     {"restore", "the session's state could not be restored"},
     {"terminated", "an administrator has terminated the session"},
     {"server_lost", "the session's server has failed"},
     {"timeout", "no primary was ready in time"},
+    {"cancelled_begin", "a cancelled request may have been the start of this transaction"},
+    {"behind", "the next server has not replayed what the session may have read"},
     {"router_stop", "the router stops"},
 }};
 static_assert(reason_texts.size() == static_cast<std::size_t>(Reason::router_stop) + 1);
