@@ -308,6 +308,7 @@ void Recovery::copy_backup() {
   if (!copied.ok())
     throw std::runtime_error(fmt::format(
         "the backup {} can't be restored: {}", plan_.route.backup.label, copied.words()));
+  pin_recovery_target(options_, plan_);
 }
 
 void Recovery::prepare_server() {
@@ -380,6 +381,18 @@ void Recovery::wait_for_promotion() {
   throw std::runtime_error(fmt::format("the recovery failed: {}. {}", log.cause(), advice()));
 }
 
+// DROP DATABASE first marks its database as invalid, and other sessions commit until it ends. An
+// interrupted drop leaves the same mark for good, so the mark must not prevent each restore.
+void Recovery::name_invalid_databases() {
+  const auto names =
+      ask("SELECT string_agg(quote_ident(datname), ', ') FROM pg_database WHERE datconnlimit = -2");
+  if (!names.empty())
+    fmt::print(stderr,
+               "warning: DROP DATABASE had already begun at the target for {}. To get such a "
+               "database back, restore to a time before the start of that statement\n",
+               names);
+}
+
 std::string Recovery::replay() {
   protect_tablespaces();
   prepare_server();
@@ -401,13 +414,13 @@ std::string Recovery::replay() {
   if (options_.time.empty() && !until_gap_ &&
       !fs::exists(RecoveryFiles(options_.config).complete)) {
     const auto size = spilo::pg::read_control_file(data_dir()).value().wal_segment_size;
-    throw std::runtime_error(fmt::format(
-        "the recovery failed: {:08X}{:08X}{:08X} has a damaged record, before the archive ends. {}",
-        end.parent,
-        end.lsn >> 32,
-        (end.lsn & UINT32_MAX) / size,
-        advice()));
+    throw std::runtime_error(
+        fmt::format("the recovery failed: {} has a damaged record, before the archive ends. {}",
+                    name_of_segment(end.parent, end.lsn / size, size),
+                    advice()));
   }
+
+  if (!options_.time.empty()) name_invalid_databases();
 
   const auto commit =
       ask("SELECT to_char(pg_last_xact_replay_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD "

@@ -69,6 +69,7 @@ class Recovery {
   void prepare_server();
   Words server_command() const;
   void wait_for_promotion();
+  void name_invalid_databases();
   std::string advice() const;
 
   const NodeBackups& node_;

@@ -49,6 +49,7 @@ scenarios(nodes sqlite same_name_twice second_primary_without_rest foreign_syste
 scenarios(standby_cluster sqlite standby_cluster reload_during_first_copy)
 scenarios(backup sqlite backup)
 scenarios(restore sqlite restore_cluster)
+scenarios(restore_hazards sqlite restore_hazards)
 scenarios(verify sqlite verify)
 spilo_long(integration_verify_sqlite)
 foreach(name backup_tablespace backup_s3)

@@ -71,6 +71,18 @@ bool is_segment(std::string_view name) {
   return name.size() == 24 && name.find_first_not_of("0123456789ABCDEF") == name.npos;
 }
 
+std::uint64_t number_of_segment(std::string_view name, std::uint64_t size) {
+  const auto part = [&](std::size_t at) {
+    return std::stoull(std::string(name.substr(at, 8)), nullptr, 16);
+  };
+  return part(8) * (0x1'0000'0000U / size) + part(16);
+}
+
+std::string name_of_segment(Timeline timeline, std::uint64_t number, std::uint64_t size) {
+  const auto per_log = 0x1'0000'0000U / size;
+  return fmt::format("{:08X}{:08X}{:08X}", timeline, number / per_log, number % per_log);
+}
+
 std::vector<Fork> parse_forks(std::string_view history) {
   std::vector<Fork> out;
   std::istringstream lines{std::string(history)};
@@ -108,10 +120,12 @@ spilo::Result<Archive> list_archive(const std::string& config, const std::string
   for (const auto& [path, about] : *files->as_object()) {
     if (!path.starts_with(directory + "/") || path.ends_with(".tmp")) continue;
     const auto file = path.substr(path.rfind('/') + 1);  // a segment is SEGMENT-CHECKSUM.TYPE
-    if (file.ends_with(".history"))
-      out.histories[timeline_of(file)].archived = about.get_int("time").value_or(0);
-    else if (const auto name = file.substr(0, file.find('-')); is_segment(name))
-      out.segments.insert(name);
+    const auto name = file.substr(0, file.find('-'));
+    const auto time = about.get_int("time").value_or(0);
+    if (file.ends_with(".history")) out.histories[timeline_of(file)].archived = time;
+    if (!is_segment(name)) continue;
+    out.segments.insert(name);
+    out.archived[name] = time;
   }
   return out;
 }

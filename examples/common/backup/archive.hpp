@@ -27,14 +27,18 @@ struct Archive {
     std::int64_t archived = 0;  // seconds since 1970; a timeline begins shortly before
     std::vector<Fork> forks;
   };
-  std::string directory;           // in the repository, such as archive/main/15-1
-  std::set<std::string> segments;  // names of 24 digits, without partial segments
+  std::string directory;                         // in the repository, such as archive/main/15-1
+  std::set<std::string> segments;                // names of 24 digits, without partial segments
+  std::map<std::string, std::int64_t> archived;  // the time of each segment's file
   std::map<Timeline, History> histories;
 };
 
 // Returns the timeline with which the name of a segment or of a history file begins, or 0.
 Timeline timeline_of(std::string_view name);
 bool is_segment(std::string_view name);
+// A segment's number counts from the start of the WAL. `size` is that of each segment.
+std::uint64_t number_of_segment(std::string_view name, std::uint64_t size);
+std::string name_of_segment(Timeline timeline, std::uint64_t number, std::uint64_t size);
 std::vector<Fork> parse_forks(std::string_view history);
 
 // Lists the files for one major version, but reads none: each `forks` is empty.

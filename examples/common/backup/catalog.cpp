@@ -40,15 +40,6 @@ bool is_due(const std::optional<Schedule>& schedule, std::int64_t newest, spilo:
   return last && newest < seconds_of(*last);
 }
 
-// Returns the number of a WAL segment since the start of the WAL, from a file name such as
-// 000000010000000000000003.
-std::uint64_t number_of_segment(std::string_view name, std::uint64_t size) {
-  const auto part = [&](std::size_t at) {
-    return std::stoull(std::string(name.substr(at, 8)), nullptr, 16);
-  };
-  return part(8) * (0x1'0000'0000U / size) + part(16);
-}
-
 // pgBackRest quotes the raw bytes of a file that it can't decrypt, and its output is no JSON then.
 std::string printable(std::string_view text) {
   std::string out(text);
@@ -234,14 +225,11 @@ std::vector<std::string> last_wal_of_leaders(const Backup& backup,
     return {};
   const auto first_timeline = std::stoull(backup.first_wal.substr(0, 8), nullptr, 16);
   auto first = number_of_segment(backup.first_wal, segment_size);
-  const auto per_log = 0x1'0000'0000U / segment_size;
   std::vector<std::string> out;
   for (const auto& [timeline, end, rollback] : parse_forks(history)) {
     if (timeline < first_timeline) continue;
     const auto next = end / segment_size;
-    if (next > first)
-      out.push_back(
-          fmt::format("{:08X}{:08X}{:08X}", timeline, (next - 1) / per_log, (next - 1) % per_log));
+    if (next > first) out.push_back(name_of_segment(timeline, next - 1, segment_size));
     first = std::max(first, next);
   }
   return out;

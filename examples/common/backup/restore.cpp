@@ -7,12 +7,14 @@
 #include <charconv>
 #include <cstdio>
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <stdexcept>
 #include <string>
 #include <utility>
 #include <variant>
 
+#include "common/backup/last_commit.hpp"
 #include "common/backup/tools.hpp"
 #include "common/backup/wal.hpp"
 #include "common/postgres/data_directory.hpp"
@@ -97,6 +99,16 @@ std::string postgres_time(const std::string& text) {
     out.insert(out.find('+'), "." + text.substr(point + 1, digits));
   }
   return out;
+}
+
+// Returns the latest time of a commit that the recovery includes.
+CommitTime last_commit_time(const RestoreOptions& options) {
+  const auto text = postgres_time(options.time);
+  const auto point = text.find('.');
+  auto digits = point == text.npos ? "" : text.substr(point + 1, text.find('+') - point - 1);
+  digits.resize(6, '0');
+  return std::chrono::floor<std::chrono::seconds>(time_with_zone(options.time).value()) +
+         std::chrono::microseconds(std::stol(digits) - (options.exclusive ? 1 : 0));
 }
 
 // ---- the choice of the backup
@@ -184,6 +196,20 @@ Words copy_arguments(const RestoreOptions& options, const Backup& backup) {
   return out;
 }
 
+// The agent sees the tool's progress.
+bool run_visibly(const Words& command) {
+  const pid_t child = start_process(command, {.ends_with_parent = true});
+  int status = 0;
+  return child > 0 && ::waitpid(child, &status, 0) == child && status == 0;
+}
+
+void add_recovery_settings(const std::string& directory, const std::string& settings) {
+  std::ofstream file(directory + "/postgresql.auto.conf", std::ios::app);
+  // The line break ends the last line of the restored file.
+  if (!(file << '\n' << settings).flush() || !std::ofstream(directory + "/recovery.signal"))
+    refuse("the settings for the recovery can't be written to " + directory);
+}
+
 // pgBackRest replaces this process, so that the agent sees pgBackRest's progress and can end it.
 [[noreturn]] void become_restore(const RestoreOptions& options, Words arguments) {
   arguments.emplace_back("restore");
@@ -261,21 +287,16 @@ void clone_from_walg(const RestoreOptions& options) {
   const auto name = newest_usable(options, *catalog, source).label;
   std::printf("restoring %s from %s\n", name.c_str(), source.c_str());
   const auto& directory = options.datadir;
-  const pid_t child = start_process(wal_g(variables, {"backup-fetch", directory, name}));
-  int status = 0;
-  if (child < 0 || ::waitpid(child, &status, 0) != child || status != 0)
+  if (!run_visibly(wal_g(variables, {"backup-fetch", directory, name})))
     refuse("wal-g could not restore the backup " + name);
-  // The line break ends the last line of the restored file.
-  auto settings = fmt::format("\nrestore_command = '{}'\n", walg_restore_command(variables));
+  auto settings = fmt::format("restore_command = '{}'\n", walg_restore_command(variables));
   if (!options.time.empty())
     settings += fmt::format("recovery_target_time = '{}'\nrecovery_target_inclusive = {}\n",
                             postgres_time(options.time),
                             options.exclusive ? "off" : "on");
   if (!options.timeline.empty())
     settings += fmt::format("recovery_target_timeline = '{}'\n", options.timeline);
-  std::ofstream file(directory + "/postgresql.auto.conf", std::ios::app);
-  if (!(file << settings).flush() || !std::ofstream(directory + "/recovery.signal"))
-    refuse("the settings for the recovery can't be written to " + directory);
+  add_recovery_settings(directory, settings);
 }
 
 void restore_clone(const RestoreOptions& options) {
@@ -290,7 +311,8 @@ void restore_clone(const RestoreOptions& options) {
   if (catalog.backups.empty() && catalog.earlier.empty() && !options.walg.empty())
     return clone_from_walg(options);
 
-  const auto route = plan_with(options, catalog).route;
+  const auto plan = plan_with(options, catalog);
+  const auto& route = plan.route;
   const auto& backup = route.backup;
   if (!options.majors.empty() && !backup.version.empty() &&
       (" " + options.majors + " ").find(" " + backup.version + " ") == std::string::npos)
@@ -300,7 +322,12 @@ void restore_clone(const RestoreOptions& options) {
         backup.version,
         options.majors));
   fmt::print("{}\n", restore_sentence(options, route));
-  become_restore(options, restore_arguments(options, route));
+  auto arguments = restore_arguments(options, route);
+  if (options.time.empty()) become_restore(options, std::move(arguments));
+  arguments.emplace_back("restore");
+  if (!run_visibly(pgbackrest(options.config, arguments, true)))
+    refuse("pgBackRest could not restore the backup " + backup.label);
+  pin_recovery_target(options, plan);
 }
 
 }  // namespace
@@ -357,6 +384,25 @@ Words restore_arguments(const RestoreOptions& options, const Route& route) {
              {"--type=time", "--target=" + postgres_time(options.time), "--target-action=promote"});
   if (options.exclusive) out.emplace_back("--target-exclusive");
   return out;
+}
+
+void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan) {
+  if (options.time.empty()) return;
+  const auto directory = std::filesystem::absolute(options.datadir).string();
+  const auto copy = directory + "/pg_wal/RECOVERYXLOG";
+  const auto position = position_after_last_commit(
+      plan.archive, plan.route, last_commit_time(options), [&](const std::string& name) {
+        if (get_wal({options.config, name, copy, "", directory}) != 0)
+          refuse(name + " can't be read from the repository; put an intact copy back");
+        return copy;
+      });
+  std::remove(copy.c_str());
+  // Without a position, the recovery fails before its target time, and names the cause.
+  if (position)
+    add_recovery_settings(directory,
+                          fmt::format("recovery_target_time = ''\nrecovery_target_lsn = '{}'\n"
+                                      "recovery_target_inclusive = off\n",
+                                      spilo::to_text(spilo::Lsn{*position})));
 }
 
 std::string strict_recovery_option(const std::string& program, const std::string& config) {

@@ -58,6 +58,9 @@ std::string restore_sentence(const RestoreOptions& options, const Route& route);
 // Returns the options with which `pgbackrest restore` copies the backup and prepares its recovery.
 Words restore_arguments(const RestoreOptions& options, const Route& route);
 
+// Call this after that restore. Replaces a target time by the position of the last commit before it.
+void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan);
+
 // Returns pgBackRest's option for a restore_command that lets the recovery fail at an error or a gap.
 std::string strict_recovery_option(const std::string& program, const std::string& config);
 

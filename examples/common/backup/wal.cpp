@@ -101,6 +101,7 @@ Words archive_get(const WalRequest& request) {
   // Do not wait long for the repository. If the leader has failed, this replica connects to the
   // next leader only after this command has ended.
   if (!request.promotion.empty()) command.emplace_back("--io-timeout=5");
+  if (!request.data_dir.empty()) command.push_back("--pg1-path=" + request.data_dir);
   command.insert(command.end(), {"archive-get", request.name, request.target});
   return command;
 }

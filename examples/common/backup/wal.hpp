@@ -12,6 +12,7 @@ struct WalRequest {
   std::string name;       // a segment, or a history file such as 00000002.history
   std::string target;     // path for the file, beside the server's own WAL
   std::string promotion;  // a file that exists while the server is promoted; empty: a new cluster
+  std::string data_dir = {};  // if it is not the one in `config`
 };
 
 struct WalLimits {

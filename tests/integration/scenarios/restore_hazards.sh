@@ -1,0 +1,28 @@
+# Sourced by scenario.sh: restores that could report success for a wrong result, or fail for a good
+# backup. backup.sh, backup_problems.sh and restore.sh have the helpers.
+
+in_first() { as_user "$PG_BIN/psql" -XAtq -d "$(conninfo n1) dbname=$1" -c "$2"; }
+in_second() { as_user "$PG_BIN/psql" -XAtq -h "$WORK/second" -p "$SECOND_PORT" -U postgres -d "$1" -c "$2"; }
+
+# The last commit is some segments before the target, and its record is longer than a page.
+a_dropped_database_comes_back() {
+  sql n1 "create database shop"
+  in_first shop "create table orders (id serial); do 'begin for i in 1..3000 loop
+    begin insert into orders default values; exception when others then end; end loop; end'"
+  for _ in 1 2 3; do sql n1 "select pg_switch_wal(), pg_create_restore_point('idle')"; done
+  MOMENT=$(sql n1 "select now()")
+  sql n1 "drop database shop"
+  free_port SECOND_PORT
+  need "a restore to a time before DROP DATABASE" \
+    backup_on n1 restore --time "$MOMENT" --port "$SECOND_PORT" "$WORK/second"
+  check "has the database" gives 3000 in_second shop "select count(*) from orders"
+  need "it is discarded" backup_on n1 discard "$WORK/second"
+}
+
+scenario_restore_hazards() {
+  [ -z "$WORK" ] || end_cluster
+  mounted_cluster "$(distant_schedule)" n1 n2
+  sql n1 "create table numbers (i int)"
+  a_dropped_database_comes_back
+  kill "${BACKUP_SERVICE[@]}"
+}
