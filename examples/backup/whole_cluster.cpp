@@ -9,6 +9,8 @@
 
 #include "backup/cluster_keys.hpp"
 #include "backup/scratch.hpp"
+#include "common/backup/repository_id.hpp"
+#include "common/backup/repository_use.hpp"
 #include "common/library/server.hpp"
 #include "common/system/files.hpp"
 #include "config/node_options.hpp"
@@ -131,6 +133,10 @@ class ClusterRestore {
       throw std::runtime_error(
           "the target is before a major upgrade, and the repository can't go back to the old "
           "version; use `spilo-backup restore` for a second cluster");
+    const RepositoryUse use(
+        source_conf(scratch.path()), recovery.plan().archive.directory, node_.plan.own.address);
+    // Only the store of the repository's cluster shows that this cluster is stopped.
+    if (repository_id_in(stopped_cluster_config()).empty()) use.require_unused();
     recovery.copy_backup();
     auto result = recovery.replay();
     // A later restore follows the new timeline only if the archive has a segment of it.
@@ -144,6 +150,7 @@ class ClusterRestore {
           begun,
           *taken));
     recovery.stop();
+    use.require_unchanged();
     return result;
   }
 

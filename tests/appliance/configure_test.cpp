@@ -456,6 +456,7 @@ TEST_CASE("appliance: a restore in place continues the cluster's own archive") {
   const auto plain = restore({});
   CHECK(plain.errors.empty());
   CHECK(plain.backups.source.address == plain.backups.own.address);
+  CHECK(at(plain, "bootstrap.clone.in_place") != "(none)");
   CHECK(at(plain, "bootstrap.clone.own") == "(none)");
   CHECK(at(plain, "bootstrap.clone.unclear") == "(none)");
 

@@ -324,7 +324,9 @@ class BackupReader {
       add("bootstrap.clone.unclear", "yes", "CLONE_METHOD");
     if (out_.backups.own.address.empty()) {
       warning("CLONE_METHOD", "the clone has no backups of its own; name a repository for them");
-    } else if (!in_place) {
+    } else if (in_place) {
+      add("bootstrap.clone.in_place", "yes", "CLONE_IN_PLACE");
+    } else {
       add("bootstrap.clone.own", own_conf(server_.run_dir), "CLONE_METHOD");
     }
     if (walg)

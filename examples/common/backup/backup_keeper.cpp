@@ -19,6 +19,7 @@
 #include "common/backup/keeper/repository_watch.hpp"
 #include "common/backup/keeper/server_problems.hpp"
 #include "common/backup/repository_id.hpp"
+#include "common/backup/repository_use.hpp"
 #include "common/backup/tools.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/log.hpp"
@@ -74,6 +75,7 @@ class Keeper {
       if (job_) follow_job(state);
       if (state) {
         const bool fresh = repository_.update(*state, job_.has_value());
+        if (state->primary && repository_.is_usable()) note_use();
         if (!job_ && repository_.is_usable()) start_job(*state, fresh);
       }
       report(state);
@@ -104,6 +106,12 @@ class Keeper {
     failures_ = 0;
     backup_problem_ = expiry_problem_ = {};
     expired_with_.reset();
+  }
+
+  void note_use() {
+    if (Clock::now() < note_use_at_) return;
+    note_use_at_ = Clock::now() + repository_use_pace;
+    note_repository_use(plan_);
   }
 
   // ---- running jobs
@@ -302,6 +310,7 @@ class Keeper {
   std::string system_id_;
   Clock::time_point data_since_{};  // when the server has first shown this identifier
 
+  Clock::time_point note_use_at_{};
   std::optional<RepositoryJob> job_;
 
   Clock::time_point backup_at_{};  // the earliest time for the next attempt

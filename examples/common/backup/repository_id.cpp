@@ -19,11 +19,6 @@ using namespace std::chrono_literals;
 constexpr const char* id_file = "repository-id";     // in the repository; never encrypted
 constexpr const char* id_key = "backup_repository";  // in the cluster's configuration
 
-std::string id_in(const spilo::json::Value& configuration) {
-  const auto* id = configuration.find(id_key);
-  return id == nullptr || id->is_null() ? std::string() : id->scalar_text();
-}
-
 std::string setting_in(const std::string& settings, std::string_view name) {
   const auto line = settings.find(fmt::format("\n{}=", name));
   if (line == settings.npos) return {};
@@ -49,14 +44,19 @@ spilo::Result<std::string> read_repository_id(const std::string& config) {
   return spilo::Error(spilo::errc::command_failed, read.words());
 }
 
+std::string repository_id_in(const spilo::json::Value& configuration) {
+  const auto* id = configuration.find(id_key);
+  return id == nullptr || id->is_null() ? std::string() : id->scalar_text();
+}
+
 std::string saved_repository_id(const std::string& data_dir) {
-  return id_in(saved_cluster_settings(data_dir));
+  return repository_id_in(saved_cluster_settings(data_dir));
 }
 
 spilo::Result<std::string> stored_repository_id(const Server& server) {
   const auto shown = run(spiloctl(server.node_file, {"show-config"}), 20s);
   const auto parsed = spilo::config::parse_yaml(shown.output);
-  if (shown.ok() && parsed) return id_in(parsed->value);
+  if (shown.ok() && parsed) return repository_id_in(parsed->value);
   return spilo::Error(spilo::errc::unavailable, "`spiloctl show-config` fails: " + shown.words());
 }
 

@@ -8,12 +8,14 @@
 
 #include "common/backup/plan.hpp"
 #include "spilo/core/error.hpp"
+#include "spilo/core/json.hpp"
 
 namespace appliance {
 
 // An empty identifier means that the repository has none, or that the cluster remembers none.
 // `config` is pgBackRest's configuration file.
 spilo::Result<std::string> read_repository_id(const std::string& config);
+std::string repository_id_in(const spilo::json::Value& configuration);
 std::string saved_repository_id(const std::string& data_dir);
 spilo::Result<std::string> stored_repository_id(const Server& server);
 

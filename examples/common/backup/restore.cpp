@@ -15,6 +15,7 @@
 #include <variant>
 
 #include "common/backup/last_commit.hpp"
+#include "common/backup/repository_use.hpp"
 #include "common/backup/tools.hpp"
 #include "common/backup/wal.hpp"
 #include "common/postgres/data_directory.hpp"
@@ -54,6 +55,7 @@ constexpr RestoreOption restore_options[] = {{"role", &RestoreOptions::role},
                                              {"program", &RestoreOptions::program},
                                              {"address", &RestoreOptions::address},
                                              {"own", &RestoreOptions::own},
+                                             {"in_place", &RestoreOptions::in_place},
                                              {"walg", &RestoreOptions::walg},
                                              {"majors", &RestoreOptions::majors},
                                              {"unclear", &RestoreOptions::unclear},
@@ -321,6 +323,8 @@ void restore_clone(const RestoreOptions& options) {
         "PostgreSQL {0}",
         backup.version,
         options.majors));
+  if (options.in_place)
+    RepositoryUse(options.config, plan.archive.directory, options.address).require_unused();
   fmt::print("{}\n", restore_sentence(options, route));
   auto arguments = restore_arguments(options, route);
   if (options.time.empty()) become_restore(options, std::move(arguments));

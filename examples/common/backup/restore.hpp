@@ -29,11 +29,12 @@ struct RestoreOptions {
 
   std::string program = "spilo-appliance";  // has the command get-wal
   std::string address;                      // names the repository in messages
-  std::string own;       // pgBackRest's file for the new cluster's repository, which must be empty
-  std::string walg;      // file with the variables of wal-g, which may have older backups
-  std::string majors;    // that the agent can run, separated by spaces; empty: not known
-  bool unclear = false;  // the settings do not tell the source's suffix
-  std::string time;      // the recovery target; empty: the end of the archive
+  std::string own;        // pgBackRest's file for the new cluster's repository, which must be empty
+  bool in_place = false;  // the new cluster archives into the repository that is read
+  std::string walg;       // file with the variables of wal-g, which may have older backups
+  std::string majors;     // that the agent can run, separated by spaces; empty: not known
+  bool unclear = false;   // the settings do not tell the source's suffix
+  std::string time;       // the recovery target; empty: the end of the archive
   bool exclusive = false;  // a commit at exactly that time is not recovered
   std::string timeline;    // a number, "latest" or "current"; empty: see choose_route()
 

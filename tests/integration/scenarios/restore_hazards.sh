@@ -19,10 +19,28 @@ a_dropped_database_comes_back() {
   need "it is discarded" backup_on n1 discard "$WORK/second"
 }
 
+# The drill has the cluster's name and repository, but its own store and data directory.
+a_drill_is_refused() {
+  local later
+  as_user mkdir -m 700 "$WORK/drill"
+  sed "s|$WORK/store.db|$WORK/drill/store.db|; s|$WORK/n1/data|$WORK/drill/data|" "$WORK/n1.yml" |
+    as_user tee "$WORK/drill.yml" >/dev/null
+  check "a drill does not take over the repository" \
+    backup_refuses "its leader n1 has just written" drill restore-cluster --force
+  check "and gets no data" test ! -e "$WORK/drill/data"
+
+  later=$(echo "$WORK"/repository/demo/archive/main/*-1)/0000000900000000
+  as_user mkdir "$later"
+  backup_service_restart n1
+  check "the leader reports another cluster's timeline" soon list_shows "archived timeline 9"
+  rmdir "$later"
+}
+
 scenario_restore_hazards() {
   [ -z "$WORK" ] || end_cluster
   mounted_cluster "$(distant_schedule)" n1 n2
   sql n1 "create table numbers (i int)"
   a_dropped_database_comes_back
+  a_drill_is_refused
   kill "${BACKUP_SERVICE[@]}"
 }

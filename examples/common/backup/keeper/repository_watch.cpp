@@ -3,8 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <sstream>
 #include <utility>
 
+#include "common/backup/archive.hpp"
 #include "common/backup/repository_id.hpp"
 #include "common/backup/tools.hpp"
 #include "common/postgres/data_directory.hpp"
@@ -70,6 +72,7 @@ void RepositoryWatch::look(const ServerState& state, bool busy) {
 
   inspect_backups();
   look_for_lost_wal(state);
+  look_for_later_timeline(state);
 }
 
 bool RepositoryWatch::is_expected(const std::string& found, const std::string& expected) {
@@ -216,6 +219,30 @@ void RepositoryWatch::look_for_lost_wal(const ServerState& state) {
   wal_is_lost_ = lost;
 }
 
+// A copy that was restored while this cluster was down can have begun a timeline in the archive.
+void RepositoryWatch::look_for_later_timeline(const ServerState& state) {
+  const auto directory = fmt::format("archive/{}/{}", stanza, catalog_.archive);
+  const auto listed =
+      run(pgbackrest(conf(), {"--filter=^[0-9A-F]{16}$", "repo-ls", directory}), 1min);
+  if (!listed.ok()) return;
+
+  const auto own = timeline_of(state.timeline);
+  auto newest = own;
+  std::istringstream names(listed.output);
+  for (std::string name; std::getline(names, name);)
+    if (name.size() == 16) newest = std::max(newest, timeline_of(name));
+  timeline_problem_ = {};
+  if (newest == own) return;
+  timeline_problem_ = {
+      "later timeline",
+      fmt::format("another cluster has archived timeline {0} in {1}, so a restore returns that "
+                  "cluster's data unless it names timeline {2}. Stop that cluster, and run "
+                  "`spiloctl switchover`, which begins a later timeline",
+                  newest,
+                  plan_.own.address,
+                  own)};
+}
+
 std::string RepositoryWatch::history(const ServerState& state) const {
   return read_text(fmt::format("{}/pg_wal/{}.history", plan_.server.data_dir, state.timeline));
 }
@@ -239,7 +266,8 @@ std::vector<Problem> RepositoryWatch::backup_problems() const {
   };
 
   const auto& last = catalog_.backups.back();
-  std::vector<Problem> out{inspection_problem_,
+  std::vector<Problem> out{timeline_problem_,
+                           inspection_problem_,
                            {"damaged", damaged_page_problem(last, inspection(last))}};
   const auto holed = std::ranges::find_if(
       catalog_.backups, [](const Backup& backup) { return !backup.missing_file.empty(); });

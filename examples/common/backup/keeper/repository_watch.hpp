@@ -46,6 +46,7 @@ class RepositoryWatch {
   void remember(const std::string& found_id);
   void inspect_backups();
   void look_for_lost_wal(const ServerState& state);
+  void look_for_later_timeline(const ServerState& state);
   std::string history(const ServerState& state) const;
   spilo::Result<Catalog> list() const;
   std::string conf() const { return own_conf(plan_.server.run_dir); }
@@ -73,7 +74,7 @@ class RepositoryWatch {
   // The newest backup when the cluster has returned to this repository. WAL after it can be missing.
   std::string last_before_return_;
 
-  Problem read_problem_, preparation_problem_, inspection_problem_;
+  Problem read_problem_, preparation_problem_, inspection_problem_, timeline_problem_;
 };
 
 }  // namespace appliance

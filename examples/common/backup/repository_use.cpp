@@ -1,0 +1,71 @@
+#include "common/backup/repository_use.hpp"
+
+#include <fmt/format.h>
+#include <poll.h>
+
+#include <cstdlib>
+#include <ctime>
+#include <stdexcept>
+#include <utility>
+
+#include "common/backup/repository_id.hpp"
+#include "common/backup/tools.hpp"
+#include "common/system/files.hpp"
+
+namespace appliance {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr const char* use_file = "/in-use";  // has the seconds since 1970, and the leader's name
+
+}  // namespace
+
+void note_repository_use(const Backups& plan) {
+  const auto& server = plan.server;
+  const auto config = own_conf(server.run_dir);
+  const auto file = server.run_dir + use_file;
+  if (archiving_obstacle(config, server.data_dir).empty() &&
+      write_private(file, fmt::format("{} {}\n", std::time(nullptr), server.name)))
+    run(pgbackrest(config, {"archive-push", file}), 10s);
+}
+
+RepositoryUse::RepositoryUse(std::string config, const std::string& archive, std::string address)
+    : config_(std::move(config)),
+      path_(archive + use_file),
+      address_(std::move(address)),
+      first_(read()) {}
+
+std::string RepositoryUse::read() const {
+  constexpr int missing_status = 1;
+  const auto got = run(pgbackrest(config_, {"--ignore-missing", "repo-get", path_}), 2min);
+  if (got.status == missing_status) return {};
+  if (!got.ok()) throw std::runtime_error(address_ + " can't be read: " + got.words());
+  return got.last_line();
+}
+
+void RepositoryUse::require_unchanged() const {
+  const auto now = read();
+  if (now == first_) return;
+  throw std::runtime_error(fmt::format(
+      "another cluster still uses {}: its leader {} has just written there. Later restores of that "
+      "cluster would return the data of this one. For a drill, restore a second cluster or a "
+      "clone, or use a copy of the repository. To replace that cluster, stop all its nodes first",
+      address_,
+      one_line(now.substr(now.find(' ') + 1))));
+}
+
+void RepositoryUse::require_unused() const {
+  constexpr std::int64_t clock_difference = 15min / 1s;
+  if (std::atoll(first_.c_str()) + clock_difference < std::time(nullptr)) return;
+
+  constexpr auto patience = repository_use_pace + 15s;
+  fmt::print("checking for {} s that no other cluster uses {}\n", patience.count(), address_);
+  const auto end = std::chrono::steady_clock::now() + patience;
+  while (std::chrono::steady_clock::now() < end) {
+    ::poll(nullptr, 0, 1000);
+    require_unchanged();
+  }
+}
+
+}  // namespace appliance
