@@ -53,6 +53,9 @@ class Recovery {
   // Returns when the server has shut down cleanly.
   void stop();
 
+  // Returns the path of a program of the data's PostgreSQL version.
+  std::string program(const std::string& name) const;
+  const std::string& bin_dir() const { return bin_dir_; }
   // Runs a program of the data's PostgreSQL version to its end.
   Outcome run_program(const std::string& name, Words arguments);
   // The same for a client, which gets the arguments for the superuser's login.
@@ -61,7 +64,6 @@ class Recovery {
 
  private:
   void compare_repository() const;
-  std::string program(const std::string& name) const;
   Outcome run_watched(const Words& command);
   void protect_tablespaces() const;
   std::string claim(std::string place) const;

@@ -7,6 +7,7 @@
 #include <signal.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -22,6 +23,7 @@
 #include "common/system/files.hpp"
 #include "config/node_options.hpp"
 #include "config/yaml.hpp"
+#include "model/shell_word.hpp"
 #include "os/file_descriptor.hpp"
 
 namespace appliance {
@@ -32,6 +34,7 @@ namespace fs = std::filesystem;
 namespace json = spilo::json;
 
 constexpr const char* made_marker = "/made-by-spilo-backup";
+constexpr const char* launcher = "/postgres";
 
 // ---- before the restore
 
@@ -105,11 +108,27 @@ bool archive_newest_wal(const Server& server) {
 
 // ---- the restore
 
-// Recovers the data in DIRECTORY/restored, from where the agent takes them.
+// Writes the script through which the agent starts the server. Extensions such as pg_cron, TimescaleDB
+// and pglogical run their jobs in background workers, and reach other servers from there. An agent
+// allows at least two workers, and only a later argument overrides its value.
+void write_launcher(const std::string& directory, const std::string& postgres) {
+  const auto file = directory + launcher;
+  write_or_throw(
+      file,
+      fmt::format("#!/bin/sh\n[ \"$1\" != -D ] || set -- \"$@\" --max_worker_processes=0\n"
+                  "exec {} \"$@\"\n",
+                  spilo::shell_word(postgres)));
+  if (::chmod(file.c_str(), 0700) != 0 || ::access(file.c_str(), X_OK) != 0)
+    throw std::runtime_error(file + " can't be run; choose a directory on a volume without noexec");
+}
+
+// Recovers the data in DIRECTORY/restored, from where the agent takes them. Returns the directory of
+// their binaries.
 std::string recover_data(const NodeBackups& node, const SecondCluster& second) {
   std::optional<Recovery> recovery;
   try {
     recovery.emplace(node, second.directory, second.target, Recovery::Use::copy);
+    write_launcher(second.directory, recovery->program("postgres"));
     recovery->copy_backup();
   } catch (const std::exception&) {
     recovery.reset();
@@ -117,9 +136,10 @@ std::string recover_data(const NodeBackups& node, const SecondCluster& second) {
     throw;
   }
   try {
-    auto result = recovery->replay();
+    const auto result = recovery->replay();
     recovery->stop();
-    return result;
+    fmt::print("{}\n", result);
+    return recovery->bin_dir();
   } catch (const std::runtime_error& problem) {
     throw std::runtime_error(
         fmt::format("{}. Before another attempt, run `spilo-backup discard {}`",
@@ -148,7 +168,9 @@ void inherit_parameters(const NodeBackups& node, json::Value& document) {
 }
 
 // The second node gets none of the first one's callbacks, slots or watchdog.
-json::Value second_node(const NodeBackups& node, const SecondCluster& second) {
+json::Value second_node(const NodeBackups& node,
+                        const SecondCluster& second,
+                        const std::string& bin_dir) {
   std::random_device chance("/dev/urandom");
   auto out = spilo::config::parse_yaml(fmt::format(R"(
 scope: restored
@@ -190,8 +212,9 @@ postgresql:
   const auto copy = [&](const std::string& key, const std::string& value) {
     if (!value.empty()) spilo::config::set_path(out, "postgresql." + key, value);
   };
-  copy("bin_dir", options.bin_dir);
+  copy("bin_dir", bin_dir);
   for (const auto& [name, file] : options.bin_name) copy("bin_name." + name, file);
+  copy("bin_name.postgres", second.directory + launcher);
   copy("authentication.superuser.username", node.plan.server.user);
   copy("authentication.superuser.password", options.superuser.password);
   copy("authentication.replication.username", options.replication.username);
@@ -201,11 +224,15 @@ postgresql:
 }
 
 // This file wins over all others, and has the first cluster's ALTER SYSTEM. A subscription of the second
-// cluster would consume changes that the first one needs.
-void isolate(const std::string& data_dir) {
-  const auto file = data_dir + "/postgresql.auto.conf";
+// cluster would consume changes that the first one needs. The other settings can name its files.
+void isolate(const std::string& directory) {
+  const auto file = directory + "/restored/postgresql.auto.conf";
   write_or_throw(file,
-                 read_text(file) + "\narchive_mode = 'off'\nmax_logical_replication_workers = 0\n");
+                 fmt::format("{1}\narchive_mode = 'off'\nmax_logical_replication_workers = 0\n"
+                             "log_directory = 'log'\nexternal_pid_file = '{0}/postgres.pid'\n"
+                             "unix_socket_directories = '{0}'\n",
+                             directory,
+                             read_text(file)));
 }
 
 // ---- the second cluster's agent
@@ -275,11 +302,11 @@ void restore_second_cluster(const NodeBackups& node, SecondCluster second) {
     fmt::print(stderr,
                "warning: no primary has archived its newest WAL for this restore, so the archive "
                "may lack the last minutes\n");
-  fmt::print("{}\n", recover_data(node, second));
-  isolate(directory + "/restored");
+  const auto bin_dir = recover_data(node, second);
+  isolate(directory);
   write_or_throw(
       directory + "/node.yml",
-      spilo::config::dump_yaml(second_node(node, second), spilo::config::KeyOrder::as_is));
+      spilo::config::dump_yaml(second_node(node, second, bin_dir), spilo::config::KeyOrder::as_is));
 
   forget_node_variables();
   if (!becomes_leader(directory, start_agent(directory))) {

@@ -36,11 +36,28 @@ a_drill_is_refused() {
   rmdir "$later"
 }
 
+has_worker() { pgrep -P "$(postmaster "$1")" -f autoprewarm >/dev/null; }
+restart_n1_with() { # restart_n1_with NAME VALUE
+  set_config "{\"postgresql\": {\"parameters\": {\"$1\": \"$2\"}}}" "$1"
+  need "n1 restarts with $1" soon eval "ctl restart --force demo n1 && gives $2 sql n1 'show $1'"
+}
+
+# The worker of pg_prewarm stands for the scheduler of pg_cron.
+a_copy_runs_no_job() {
+  restart_n1_with shared_preload_libraries pg_prewarm
+  need "the first cluster has a background worker" soon has_worker n1
+  need "a restore" backup_on n1 restore --port "$SECOND_PORT" "$WORK/second"
+  check "the copy has the library" gives pg_prewarm second_sql "show shared_preload_libraries"
+  check "but no worker" eval '! has_worker second'
+  need "it is discarded" backup_on n1 discard "$WORK/second"
+}
+
 scenario_restore_hazards() {
   [ -z "$WORK" ] || end_cluster
   mounted_cluster "$(distant_schedule)" n1 n2
   sql n1 "create table numbers (i int)"
   a_dropped_database_comes_back
   a_drill_is_refused
+  a_copy_runs_no_job
   kill "${BACKUP_SERVICE[@]}"
 }
