@@ -123,10 +123,19 @@ spilo::Result<Archive> list_archive(const std::string& config, const std::string
     const auto name = file.substr(0, file.find('-'));
     const auto time = about.get_int("time").value_or(0);
     if (file.ends_with(".history")) out.histories[timeline_of(file)].archived = time;
+    if (name.ends_with(".partial")) out.partial.insert(name.substr(0, name.find('.')));
     if (!is_segment(name)) continue;
     out.segments.insert(name);
     out.archived[name] = time;
   }
+
+  std::erase_if(out.partial, [&](const std::string& name) { return out.segments.contains(name); });
+  if (out.partial.empty() || out.segments.empty()) return out;
+  const auto& last = *out.partial.rbegin();
+  const auto& last_whole = *out.segments.rbegin();
+  const bool is_reachable =
+      timeline_of(last) == timeline_of(last_whole) || out.histories.contains(timeline_of(last));
+  if (last > last_whole && is_reachable) out.segments.insert(last);
   return out;
 }
 

@@ -27,8 +27,12 @@ struct Archive {
     std::int64_t archived = 0;  // seconds since 1970; a timeline begins shortly before
     std::vector<Fork> forks;
   };
-  std::string directory;                         // in the repository, such as archive/main/15-1
-  std::set<std::string> segments;                // names of 24 digits, without partial segments
+  std::string directory;  // in the repository, such as archive/main/15-1
+  // Names of 24 digits. A partial segment is among them only if the archive ends with it.
+  std::set<std::string> segments;
+  // A promoted standby archives the end of the former timeline as SEGMENT.partial. The next timeline's
+  // first segment has the same WAL, but arrives minutes later.
+  std::set<std::string> partial;  // without that ending, and only if the whole segment is missing
   std::map<std::string, std::int64_t> archived;  // the time of each segment's file
   std::map<Timeline, History> histories;
 };

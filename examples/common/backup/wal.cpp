@@ -195,15 +195,29 @@ class StrictRequest {
 
     const auto archive = list_archive(request_.config, std::to_string(major));
     if (!archive) return {};
-    // The file is damaged, unless it has just arrived. It is no use to wait as for an outage.
-    constexpr int most_failures = 5;
-    if (archive->segments.contains(name_))
-      return ++failures_ < most_failures ? std::nullopt : std::optional(fail_to_read(name_));
+    if (archive->partial.contains(name_) && segment_after(*archive, route(), name_).empty())
+      return get_partial(deadline);
+    if (archive->segments.contains(name_)) return unreadable(name_);
     if (!status) return {};
     return is_segment(name_) ? without_segment(*archive) : without_history(*archive);
   }
 
  private:
+  // The file is damaged, unless it has just arrived. It is no use to wait as for an outage.
+  std::optional<int> unreadable(const std::string& file) {
+    constexpr int most_failures = 5;
+    return ++failures_ < most_failures ? std::nullopt : std::optional(fail_to_read(file));
+  }
+
+  // The WAL ends inside of this file, so the server asks for no further one.
+  std::optional<int> get_partial(Clock::time_point deadline) {
+    auto request = request_;
+    request.name += ".partial";
+    if (try_to_get(archive_get(request), missing, deadline) != 0) return unreadable(request.name);
+    at_end();
+    return 0;
+  }
+
   // Returns the timeline that the server follows, and its ancestors. The server has fetched their
   // history before it asks for a segment.
   std::set<Timeline> route() const {

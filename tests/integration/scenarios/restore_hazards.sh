@@ -52,6 +52,27 @@ a_copy_runs_no_job() {
   need "it is discarded" backup_on n1 discard "$WORK/second"
 }
 
+has_partial_segment() { [ -n "$(find "$WORK/repository" -name '*.partial-*' ! -name '*.tmp')" ]; }
+
+# Both machines are lost before the new leader has archived a segment of its own.
+commits_before_a_failover_come_back() {
+  need "n2 streams" soon replicas_stream
+  archived_row n1 1
+  sql n1 "insert into numbers values (2)"
+  MOMENT=$(sql n1 "select now()")
+  sql n1 "insert into numbers values (3)"
+  need "n2 has the rows" soon gives 1,2,3 sql n2 "$ALL_NUMBERS"
+  kill_node n1
+  need "n2 leads" soon leader_is n2
+  need "and archives the end of the first timeline" soon has_partial_segment
+  kill_node n2
+  rm -rf "$WORK"/repository/demo/archive/main/*/0000000200000000
+  check "a restore has the commits in that file" second_has 1,2,3 "recovered timeline 1"
+  check "and can stop between them" second_has 1,2 "recovered timeline 1" --time "$MOMENT"
+  node_start n2
+  node_start n1
+}
+
 scenario_restore_hazards() {
   [ -z "$WORK" ] || end_cluster
   mounted_cluster "$(distant_schedule)" n1 n2
@@ -59,5 +80,6 @@ scenario_restore_hazards() {
   a_dropped_database_comes_back
   a_drill_is_refused
   a_copy_runs_no_job
+  commits_before_a_failover_come_back
   kill "${BACKUP_SERVICE[@]}"
 }
