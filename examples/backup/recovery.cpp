@@ -60,6 +60,9 @@ constexpr const char* private_server_settings[] = {
     "ignore_checksum_failure=off",
     "ignore_invalid_pages=off",
     "zero_damaged_pages=off",
+    // The primary may have raised these since the backup. The agent's server gets the true values.
+    "track_commit_timestamp=on",
+    "max_replication_slots=4096",  // also limits the replication origins
     // The server may run beside a node.
     "shared_buffers=128MB",
     "huge_pages=off",
@@ -317,25 +320,32 @@ void Recovery::prepare_server() {
   write_or_throw(files.last, last_segment(plan_.archive, plan_.route.timeline));
   if (until_gap_) write_or_throw(files.ends_at_gap, "");
 
-  // The first values apply if the node keeps its configuration outside of the data directory.
+  // The first value applies if the node keeps its configuration outside of the data directory.
   const auto control = spilo::pg::read_control_file(data_dir());
   if (!control) throw std::runtime_error(control.error().detail());
-  write_or_throw(directory_ + "/recovery.conf",
-                 fmt::format("max_connections = {}\nmax_prepared_transactions = {}\n"
-                             "max_locks_per_transaction = {}\nwal_log_hints = {}\n"
-                             "track_commit_timestamp = {}\n{}",
-                             control->max_connections,
-                             control->max_prepared_xacts,
-                             control->max_locks_per_xact,
-                             control->wal_log_hints,
-                             !spilo::pg::names_in(data_dir() + "/pg_commit_ts").empty(),
-                             spilo::pg::conf_line(
-                                 "include_if_exists",
-                                 fmt::format("{}/{}.conf",
-                                             data_dir(),
-                                             node_.config.node->postgresql.config_base_name))));
+  const auto& base_name = node_.config.node->postgresql.config_base_name;
+  write_or_throw(
+      directory_ + "/recovery.conf",
+      fmt::format("wal_log_hints = {}\n{}",
+                  control->wal_log_hints,
+                  spilo::pg::conf_line("include_if_exists",
+                                       fmt::format("{}/{}.conf", data_dir(), base_name))));
+  raise_limits();
   write_or_throw(directory_ + "/recovery.hba", "local all all trust\n");
   write_or_throw(directory_ + "/recovery.ident", "");
+}
+
+// The replay writes the primary's values into the control file. Returns true if one has risen.
+bool Recovery::raise_limits() {
+  const auto control = spilo::pg::read_control_file(data_dir());
+  if (!control) return false;
+  const auto before = limits_;
+  for (const auto& [name, value] :
+       {std::pair("max_connections", control->max_connections),
+        std::pair("max_prepared_transactions", control->max_prepared_xacts),
+        std::pair("max_locks_per_transaction", control->max_locks_per_xact)})
+    limits_[name] = std::max(limits_[name], value);
+  return limits_ != before;
 }
 
 Words Recovery::server_command() const {
@@ -353,7 +363,20 @@ Words Recovery::server_command() const {
       std::stoi(plan_.route.backup.version) >= 15 ? "--archive_library="
                                                   : "--stats_temp_directory=pg_stat_tmp"};
   for (const char* setting : private_server_settings) out.push_back(fmt::format("--{}", setting));
+  for (const auto& [name, value] : limits_) out.push_back(fmt::format("--{}={}", name, value));
+  if (std::stoi(plan_.route.backup.version) >= 18)
+    out.emplace_back("--max_active_replication_origins=4096");
   return out;
+}
+
+void Recovery::start_server() {
+  const spilo::FileDescriptor log(
+      ::open(log_file().c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
+  Launch how;
+  how.output = log.get();
+  how.ends_with_parent = true;
+  server_ = start_process(server_command(), how);
+  if (server_ < 0) throw std::runtime_error("PostgreSQL can't be started: no process is left");
 }
 
 std::string Recovery::advice() const {
@@ -371,7 +394,13 @@ void Recovery::wait_for_promotion() {
   for (;;) {
     const bool ended = wait_for(server_, watch_pace).has_value();
     log.show_problems();
-    if (ended) break;
+    if (ended) {
+      if (!raise_limits()) break;
+      fmt::print("the primary has raised a parameter; the recovery continues with its value\n");
+      // The server removes this file before it takes the locks of the prepared transactions.
+      write_or_throw(data_dir() + "/recovery.signal", "");
+      start_server();
+    }
     const auto file = spilo::pg::read_postmaster_file(data_dir());
     protect_tablespaces();
     if (file && file->pid == server_ && file->status == "ready") return;
@@ -396,13 +425,7 @@ void Recovery::name_invalid_databases() {
 std::string Recovery::replay() {
   protect_tablespaces();
   prepare_server();
-  const spilo::FileDescriptor log(
-      ::open(log_file().c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
-  Launch how;
-  how.output = log.get();
-  how.ends_with_parent = true;
-  server_ = start_process(server_command(), how);
-  if (server_ < 0) throw std::runtime_error("PostgreSQL can't be started: no process is left");
+  start_server();
   fmt::print("replaying the WAL; PostgreSQL's log is {}\n", log_file());
   wait_for_promotion();
 

@@ -70,6 +70,8 @@ class Recovery {
   Words tablespace_arguments() const;
   void prepare_server();
   Words server_command() const;
+  bool raise_limits();
+  void start_server();
   void wait_for_promotion();
   void name_invalid_databases();
   std::string advice() const;
@@ -81,6 +83,7 @@ class Recovery {
   RestoreOptions options_;
   RestorePlan plan_;
   std::map<std::string, std::string> tablespaces_;  // their locations in the backup, by OID
+  std::map<std::string, int> limits_;  // parameters that must be as high as on the primary
   std::string bin_dir_;
   pid_t server_ = 0;
   pid_t tool_ = 0;

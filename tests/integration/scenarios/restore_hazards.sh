@@ -73,6 +73,16 @@ commits_before_a_failover_come_back() {
   node_start n1
 }
 
+# The archive ends while a transaction is prepared, and the backup has no room for one.
+a_raised_parameter_is_followed() {
+  restart_n1_with max_prepared_transactions 5
+  sql n1 "create table loaded as select 1 as i"
+  in_first postgres "begin; truncate loaded; prepare transaction 'it''s open'"
+  need "a restore" backup_on n1 restore --port "$SECOND_PORT" "$WORK/second"
+  check "has the prepared transaction" gives "it's open" second_sql "select gid from pg_prepared_xacts"
+  need "it is discarded" backup_on n1 discard "$WORK/second"
+}
+
 scenario_restore_hazards() {
   [ -z "$WORK" ] || end_cluster
   mounted_cluster "$(distant_schedule)" n1 n2
@@ -80,6 +90,7 @@ scenario_restore_hazards() {
   a_dropped_database_comes_back
   a_drill_is_refused
   a_copy_runs_no_job
+  a_raised_parameter_is_followed
   commits_before_a_failover_come_back
   kill "${BACKUP_SERVICE[@]}"
 }
