@@ -15,6 +15,7 @@
 #include <fstream>
 #include <stdexcept>
 
+#include "backup/data_checks.hpp"
 #include "backup/recovery.hpp"
 #include "backup/scratch.hpp"
 #include "common/library/files.hpp"
@@ -85,13 +86,6 @@ spilo::pg::ControlData require_same_cluster(const NodeBackups& node, const Recov
   return *restored;
 }
 
-void run_check(const char* name, const Outcome& outcome) {
-  if (!outcome.ok())
-    throw std::runtime_error(
-        fmt::format("{} fails on the restored data: {}", name, outcome.words()));
-  fmt::print("{} finds no error\n", name);
-}
-
 void restore_and_check(const NodeBackups& node, const std::string& directory) {
   Recovery recovery(node, directory, {}, Recovery::Use::test);
   const auto& backup = recovery.plan().route.backup;
@@ -104,19 +98,16 @@ void restore_and_check(const NodeBackups& node, const std::string& directory) {
   recovery.copy_backup();
   const auto control = require_same_cluster(node, recovery);
   fmt::print("{}\n", recovery.replay());
-  if (std::stoi(backup.version) >= 14)
-    run_check(
-        "pg_amcheck",
-        recovery.run_client("pg_amcheck", {"--all", "--install-missing", "--heapallindexed"}));
-  else
-    fmt::print("tables and indexes are not checked: pg_amcheck needs PostgreSQL 14\n");
+  check_tables_and_indexes(recovery, directory);
 
   recovery.stop();
-  if (control.checksums)
-    run_check("pg_checksums",
-              recovery.run_program("pg_checksums", {"--check", "-D", recovery.data_dir()}));
-  else
+  if (control.checksums) {
+    require_passed("pg_checksums",
+                   recovery.run_program("pg_checksums", {"--check", "-D", recovery.data_dir()}));
+    fmt::print("pg_checksums finds no error\n");
+  } else {
     fmt::print("pages are not checked: the cluster has no data checksums\n");
+  }
   fmt::print("the backup {} is verified\n", backup.label);
 }
 

@@ -111,7 +111,7 @@ verification_finds_damage() {
   sql n1 "create $key 'begin return i; end'; create index damaged on numbers (key(i))"
   sql n1 "create or replace $key 'begin return -i; end'"
   archived_row n1 3
-  check "a damaged index fails" backup_refuses "pg_amcheck fails" n2 verify
+  check "a damaged index fails" backup_refuses "amcheck fails" n2 verify
   check "and leaves no copy" gives "" scratch_of n2
   check "the leader shows it" soon has_metric n1 'spilo_backup_verification_problem.* 1$'
   check "and so does the doctor" eval '[[ $(ctl doctor -f json) == *backup-verification* ]]'

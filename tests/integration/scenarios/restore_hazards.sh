@@ -83,6 +83,25 @@ a_raised_parameter_is_followed() {
   need "it is discarded" backup_on n1 discard "$WORK/second"
 }
 
+# The transaction of the step before still locks its table.
+a_good_backup_is_verified() {
+  sql n1 "create database \"it's a=\\b\""
+  sql n1 "create function inner_key(int) returns int immutable language sql as 'select \$1';
+    create function key(int) returns int immutable language plpgsql as 'begin return inner_key(\$1); end';
+    create table keys as select 1 as i; create index by_key on keys (key(i))"
+  archived_row n1 0
+  check "the verification passes, and names an index that it can't compare" \
+    backup_says "index public.by_key in the database postgres is not compared" n1 verify
+  sql n1 "commit prepared 'it''s open'"
+  sql n1 "truncate numbers"
+
+  as_user mkdir "$WORK/drill/bin"
+  ln -s "$PG_BIN"/* "$WORK/drill/bin"
+  rm "$WORK/drill/bin/pg_amcheck"
+  sed -i "s|$PG_BIN|$WORK/drill/bin|" "$WORK/drill.yml"
+  check "it names a missing package" backup_says "package contrib" drill verify
+}
+
 scenario_restore_hazards() {
   [ -z "$WORK" ] || end_cluster
   mounted_cluster "$(distant_schedule)" n1 n2
@@ -91,6 +110,7 @@ scenario_restore_hazards() {
   a_drill_is_refused
   a_copy_runs_no_job
   a_raised_parameter_is_followed
+  a_good_backup_is_verified
   commits_before_a_failover_come_back
   kill "${BACKUP_SERVICE[@]}"
 }
