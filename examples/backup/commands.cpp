@@ -35,6 +35,8 @@ std::string service_conf(const Backups& plan) {
 std::vector<Backup> all_backups(const Backups& plan) {
   const spilo::FileDescriptor conf(::memfd_create("pgbackrest.conf", 0));
   ::dprintf(conf.get(), "%s", plan.own.conf.c_str());
+  // pgBackRest 2.59 refuses root. Earlier versions warn of the variable, and go on.
+  if (::geteuid() == 0) ::setenv("PGBACKREST_ALLOW_ROOT", "y", 1);
   auto catalog = read_catalog(fmt::format("/proc/self/fd/{}", conf.get()),
                               plan.names[BackupField::passphrase]);
   if (!catalog) throw std::runtime_error(plan.own.address + " " + catalog.error().detail());

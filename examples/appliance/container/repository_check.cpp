@@ -17,12 +17,12 @@ namespace {
 namespace fs = std::filesystem;
 using namespace std::chrono_literals;
 
-// Writes to the repository, and then lists its backups. Errors are those of read_catalog().
-spilo::Result<Catalog> write_and_list(const Backups& plan) {
+// Errors are those of read_catalog(), which alone would take a missing bucket for an empty one.
+spilo::Result<Catalog> reach_and_list(const Backups& plan) {
   const auto conf = own_conf(plan.server.run_dir);
-  const auto written = run(pgbackrest(conf, {"--io-timeout=10", "repo-put", "check"}), 60s, "ok\n");
-  if (!written.ok())
-    return spilo::Error(spilo::errc::command_failed, "does not answer: " + written.words());
+  const auto listed = run(pgbackrest(conf, {"--io-timeout=10", "repo-ls"}), 60s);
+  if (!listed.ok())
+    return spilo::Error(spilo::errc::command_failed, "does not answer: " + listed.words());
   return read_catalog(conf, plan.names[BackupField::passphrase]);
 }
 
@@ -73,7 +73,7 @@ std::string repository_problem(const Configuration& configuration, bool json) {
           own.address);
   }
   const auto& run_dir = plan.server.run_dir;
-  const auto catalog = write_and_list(plan);
+  const auto catalog = reach_and_list(plan);
   const auto standby = standby_variable(configuration);
   // A clone checks its repository itself, and a method of the user may restore from it.
   const auto* method = configuration.document.find_path("bootstrap.method");

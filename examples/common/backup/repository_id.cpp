@@ -10,6 +10,7 @@
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
 #include "config/yaml.hpp"
+#include "os/replace_file.hpp"
 
 namespace appliance {
 namespace {
@@ -18,12 +19,20 @@ using namespace std::chrono_literals;
 
 constexpr const char* id_file = "repository-id";     // in the repository; never encrypted
 constexpr const char* id_key = "backup_repository";  // in the cluster's configuration
+// pgBackRest has no command that writes a file of our choice into a bucket. So there the identifier is
+// in the name of an empty stanza, unless an earlier release has written the file.
+constexpr std::string_view id_stanza = "id-";
 
 std::string setting_in(const std::string& settings, std::string_view name) {
   const auto line = settings.find(fmt::format("\n{}=", name));
   if (line == settings.npos) return {};
   const auto value = line + name.size() + 2;
   return settings.substr(value, settings.find('\n', value) - value);
+}
+
+// Returns an empty text for a bucket.
+std::string directory_in(const std::string& settings) {
+  return setting_in(settings, "repo1-type").empty() ? setting_in(settings, "repo1-path") : "";
 }
 
 std::string foreign_repository_advice() {
@@ -40,8 +49,14 @@ spilo::Result<std::string> read_repository_id(const std::string& config) {
   const auto read =
       run(pgbackrest(config, {"--raw", "--ignore-missing", "repo-get", id_file}), 2min);
   if (read.ok()) return read.last_line();
-  if (read.status == missing_status) return std::string();
-  return spilo::Error(spilo::errc::command_failed, read.words());
+  if (read.status != missing_status) return spilo::Error(spilo::errc::command_failed, read.words());
+  if (!directory_in(read_text(config)).empty()) return std::string();
+
+  const auto filter = fmt::format("--filter=^{}", id_stanza);
+  const auto listed = run(pgbackrest(config, {filter, "--sort=desc", "repo-ls", "archive"}), 2min);
+  if (!listed.ok()) return spilo::Error(spilo::errc::command_failed, listed.words());
+  const auto name = listed.last_line();
+  return name.starts_with(id_stanza) ? name.substr(id_stanza.size()) : std::string();
 }
 
 std::string repository_id_in(const spilo::json::Value& configuration) {
@@ -60,10 +75,24 @@ spilo::Result<std::string> stored_repository_id(const Server& server) {
   return spilo::Error(spilo::errc::unavailable, "`spiloctl show-config` fails: " + shown.words());
 }
 
-spilo::Result<std::string> create_repository_id(const std::string& config) {
+spilo::Result<std::string> create_repository_id(const Server& server) {
+  const auto config = own_conf(server.run_dir);
   std::random_device chance("/dev/urandom");
   auto id = fmt::format("{:08x}-{:08x}-{:08x}", chance(), chance(), chance());
-  const auto written = run(pgbackrest(config, {"--raw", "repo-put", id_file}), 2min, id + "\n");
+  if (const auto directory = directory_in(read_text(config)); !directory.empty()) {
+    const auto file = fmt::format("{}/{}", directory, id_file);
+    const auto failure = spilo::replace_file(file, id + "\n", {.mode = 0640});
+    if (!failure) return id;
+    return spilo::Error(spilo::errc::command_failed, file + ": " + failure.message());
+  }
+
+  const auto written = run({"pgbackrest",
+                            "--config=" + config,
+                            fmt::format("--stanza={}{}", id_stanza, id),
+                            "--pg1-path=" + server.data_dir,
+                            "--no-online",
+                            "stanza-create"},
+                           2min);
   if (written.ok()) return id;
   return spilo::Error(spilo::errc::command_failed, written.words());
 }

@@ -1,5 +1,5 @@
 // Tells the cluster's repository from any other place, such as an empty mount point. The repository
-// has a file with a random identifier, and the cluster's configuration has the same identifier. The
+// has a random identifier, and the cluster's configuration has the same identifier. The
 // agent saves that configuration in the data directory. So the comparison needs no call to the
 // store, and a cluster that is restored without its store still knows its repository.
 #pragma once
@@ -20,7 +20,7 @@ std::string saved_repository_id(const std::string& data_dir);
 spilo::Result<std::string> stored_repository_id(const Server& server);
 
 // Gives the repository a new identifier, and returns it.
-spilo::Result<std::string> create_repository_id(const std::string& config);
+spilo::Result<std::string> create_repository_id(const Server& server);
 spilo::Result<void> store_repository_id(const Server& server, const std::string& id);
 
 // Returns the command after which the leader adopts the repository that it sees.

@@ -175,8 +175,10 @@ scenario_backup_s3() {
   need "a bucket" soon http PUT "$s3_port" /backups
 
   backup_cluster "repository: s3://backups/pg" "endpoint: https://127.0.0.1:$tls_port" "cacert: $WORK/s3.crt" "username: id" "password: seKret-of-s3"
+  check "the bucket has an identifier" soon knows n1 backup_repository
   drop_table n1 100
   table_comes_back "$MOMENT" 100
+  check "which the nodes find" has_no_backup_problem n1
   backup_cluster_ends
   kill "${servers[@]}"
 }

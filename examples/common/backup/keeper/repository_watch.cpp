@@ -145,7 +145,7 @@ bool RepositoryWatch::create_stanza(const ServerState& state) {
 void RepositoryWatch::remember(const std::string& found_id) {
   spilo::Result<std::string> id = found_id;
   if (found_id.empty())
-    id = create_repository_id(conf());
+    id = create_repository_id(plan_.server);
   else if (const auto listed = list(); listed && !listed->backups.empty())
     last_before_return_ = listed->backups.back().label;
 
