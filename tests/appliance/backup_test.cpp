@@ -299,6 +299,9 @@ TEST_CASE("appliance: which backup is due follows from the repository alone") {
                      made("incr", "2026-05-06 11:00:05Z")};
   CHECK(backup_before(catalog, time_of("2026-05-01 00:00:00Z")) == nullptr);
   REQUIRE(backup_before(catalog, now) != nullptr);
+  const auto first_end = spilo::WallTime(std::chrono::seconds(catalog.backups.front().stop));
+  CHECK(backup_before(catalog, first_end + std::chrono::milliseconds(999)) == nullptr);
+  CHECK(backup_before(catalog, first_end + std::chrono::seconds(1)) == &catalog.backups.front());
   CHECK(backup_before(catalog, time_of("2026-05-06 11:01:00Z"))->type == "diff");
 }
 

@@ -163,7 +163,7 @@ const Backup* backup_before(const Catalog& catalog, spilo::WallTime time) {
   const Backup* out = nullptr;
   for (const auto* backups : {&catalog.earlier, &catalog.backups})
     for (const auto& backup : *backups)
-      if (backup.stop <= seconds_of(time)) out = &backup;
+      if (backup.stop < seconds_of(time)) out = &backup;
   return out;
 }
 

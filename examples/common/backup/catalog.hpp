@@ -47,7 +47,8 @@ spilo::Result<Catalog> parse_catalog(std::string_view text);
 spilo::Result<Catalog> parse_walg_catalog(std::string_view text);
 
 // Returns the newest backup that was complete at `time`, or null. It can be from before an upgrade.
-// The times in the repository come from the clock of the node that made the backup.
+// The times in the repository come from the clock of the node that made the backup. They are
+// rounded down, so a backup does not count in its last second.
 const Backup* backup_before(const Catalog& catalog, spilo::WallTime time);
 
 // Returns the last full backup of the present data, and the later backups.

@@ -142,7 +142,7 @@ const Backup& newest_usable(const RestoreOptions& options,
         options.names[BackupField::target_time],
         options.time,
         source,
-        utc_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop)));
+        utc_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop + 1)));
   return *backup;
 }
 
@@ -253,8 +253,11 @@ void compare_with_leader(const RestoreOptions& options,
   const auto backup = plan_with(options, catalog).route.backup;
   if (!options.connstring.empty()) compare_with_leader(options, backup, catalog.system_id);
   auto arguments = copy_arguments(options, backup);
-  // The agent has written the settings for the recovery. pgBackRest must keep them.
-  arguments.emplace_back("--type=preserve");
+  // Without a timeline, pgBackRest 2.55 requires that the backup leads to the archive's highest one,
+  // whose number may only be reserved. The agent replaces these recovery settings by its own.
+  arguments.insert(
+      arguments.end(),
+      {"--type=standby", "--target-timeline=current", "--recovery-option=restore_command=false"});
   become_restore(options, std::move(arguments));
 }
 
