@@ -53,6 +53,9 @@ class Recovery {
   // Returns when the server has shut down cleanly.
   void stop();
 
+  // Returns the path of a program of the data's PostgreSQL version.
+  std::string program(const std::string& name) const;
+  const std::string& bin_dir() const { return bin_dir_; }
   // Runs a program of the data's PostgreSQL version to its end.
   Outcome run_program(const std::string& name, Words arguments);
   // The same for a client, which gets the arguments for the superuser's login.
@@ -61,14 +64,16 @@ class Recovery {
 
  private:
   void compare_repository() const;
-  std::string program(const std::string& name) const;
   Outcome run_watched(const Words& command);
   void protect_tablespaces() const;
   std::string claim(std::string place) const;
   Words tablespace_arguments() const;
   void prepare_server();
   Words server_command() const;
+  bool raise_limits();
+  void start_server();
   void wait_for_promotion();
+  void name_invalid_databases();
   std::string advice() const;
 
   const NodeBackups& node_;
@@ -78,6 +83,7 @@ class Recovery {
   RestoreOptions options_;
   RestorePlan plan_;
   std::map<std::string, std::string> tablespaces_;  // their locations in the backup, by OID
+  std::map<std::string, int> limits_;  // parameters that must be as high as on the primary
   std::string bin_dir_;
   pid_t server_ = 0;
   pid_t tool_ = 0;

@@ -1,0 +1,116 @@
+# Sourced by scenario.sh: restores that could report success for a wrong result, or fail for a good
+# backup. backup.sh, backup_problems.sh and restore.sh have the helpers.
+
+in_first() { as_user "$PG_BIN/psql" -XAtq -d "$(conninfo n1) dbname=$1" -c "$2"; }
+in_second() { as_user "$PG_BIN/psql" -XAtq -h "$WORK/second" -p "$SECOND_PORT" -U postgres -d "$1" -c "$2"; }
+
+# The last commit is some segments before the target, and its record is longer than a page.
+a_dropped_database_comes_back() {
+  sql n1 "create database shop"
+  in_first shop "create table orders (id serial); do 'begin for i in 1..3000 loop
+    begin insert into orders default values; exception when others then end; end loop; end'"
+  for _ in 1 2 3; do sql n1 "select pg_switch_wal(), pg_create_restore_point('idle')"; done
+  MOMENT=$(sql n1 "select now()")
+  sql n1 "drop database shop"
+  free_port SECOND_PORT
+  need "a restore to a time before DROP DATABASE" \
+    backup_on n1 restore --time "$MOMENT" --port "$SECOND_PORT" "$WORK/second"
+  check "has the database" gives 3000 in_second shop "select count(*) from orders"
+  need "it is discarded" backup_on n1 discard "$WORK/second"
+}
+
+# The drill has the cluster's name and repository, but its own store and data directory.
+a_drill_is_refused() {
+  local later
+  as_user mkdir -m 700 "$WORK/drill"
+  sed "s|$WORK/store.db|$WORK/drill/store.db|; s|$WORK/n1/data|$WORK/drill/data|" "$WORK/n1.yml" |
+    as_user tee "$WORK/drill.yml" >/dev/null
+  check "a drill does not take over the repository" \
+    backup_refuses "its leader n1 has just written" drill restore-cluster --force
+  check "and gets no data" test ! -e "$WORK/drill/data"
+
+  later=$(echo "$WORK"/repository/demo/archive/main/*-1)/0000000900000000
+  as_user mkdir "$later"
+  backup_service_restart n1
+  check "the leader reports another cluster's timeline" soon list_shows "archived timeline 9"
+  rmdir "$later"
+}
+
+has_worker() { pgrep -P "$(postmaster "$1")" -f autoprewarm >/dev/null; }
+restart_n1_with() { # restart_n1_with NAME VALUE
+  set_config "{\"postgresql\": {\"parameters\": {\"$1\": \"$2\"}}}" "$1"
+  need "n1 restarts with $1" soon eval "ctl restart --force demo n1 && gives $2 sql n1 'show $1'"
+}
+
+# The worker of pg_prewarm stands for the scheduler of pg_cron.
+a_copy_runs_no_job() {
+  restart_n1_with shared_preload_libraries pg_prewarm
+  need "the first cluster has a background worker" soon has_worker n1
+  need "a restore" backup_on n1 restore --port "$SECOND_PORT" "$WORK/second"
+  check "the copy has the library" gives pg_prewarm second_sql "show shared_preload_libraries"
+  check "but no worker" eval '! has_worker second'
+  need "it is discarded" backup_on n1 discard "$WORK/second"
+}
+
+has_partial_segment() { [ -n "$(find "$WORK/repository" -name '*.partial-*' ! -name '*.tmp')" ]; }
+
+# Both machines are lost before the new leader has archived a segment of its own.
+commits_before_a_failover_come_back() {
+  need "n2 streams" soon replicas_stream
+  archived_row n1 1
+  sql n1 "insert into numbers values (2)"
+  MOMENT=$(sql n1 "select now()")
+  sql n1 "insert into numbers values (3)"
+  need "n2 has the rows" soon gives 1,2,3 sql n2 "$ALL_NUMBERS"
+  kill_node n1
+  need "n2 leads" soon leader_is n2
+  need "and archives the end of the first timeline" soon has_partial_segment
+  kill_node n2
+  rm -rf "$WORK"/repository/demo/archive/main/*/0000000200000000
+  check "a restore has the commits in that file" second_has 1,2,3 "recovered timeline 1"
+  check "and can stop between them" second_has 1,2 "recovered timeline 1" --time "$MOMENT"
+  node_start n2
+  node_start n1
+}
+
+# The archive ends while a transaction is prepared, and the backup has no room for one.
+a_raised_parameter_is_followed() {
+  restart_n1_with max_prepared_transactions 5
+  sql n1 "create table loaded as select 1 as i"
+  in_first postgres "begin; truncate loaded; prepare transaction 'it''s open'"
+  need "a restore" backup_on n1 restore --port "$SECOND_PORT" "$WORK/second"
+  check "has the prepared transaction" gives "it's open" second_sql "select gid from pg_prepared_xacts"
+  need "it is discarded" backup_on n1 discard "$WORK/second"
+}
+
+# The transaction of the step before still locks its table.
+a_good_backup_is_verified() {
+  sql n1 "create database \"it's a=\\b\""
+  sql n1 "create function inner_key(int) returns int immutable language sql as 'select \$1';
+    create function key(int) returns int immutable language plpgsql as 'begin return inner_key(\$1); end';
+    create table keys as select 1 as i; create index by_key on keys (key(i))"
+  archived_row n1 0
+  check "the verification passes, and names an index that it can't compare" \
+    backup_says "index public.by_key in the database postgres is not compared" n1 verify
+  sql n1 "commit prepared 'it''s open'"
+  sql n1 "truncate numbers"
+
+  as_user mkdir "$WORK/drill/bin"
+  ln -s "$PG_BIN"/* "$WORK/drill/bin"
+  rm "$WORK/drill/bin/pg_amcheck"
+  sed -i "s|$PG_BIN|$WORK/drill/bin|" "$WORK/drill.yml"
+  check "it names a missing package" backup_says "package contrib" drill verify
+}
+
+scenario_restore_hazards() {
+  [ -z "$WORK" ] || end_cluster
+  mounted_cluster "$(distant_schedule)" n1 n2
+  sql n1 "create table numbers (i int)"
+  a_dropped_database_comes_back
+  a_drill_is_refused
+  a_copy_runs_no_job
+  a_raised_parameter_is_followed
+  a_good_backup_is_verified
+  commits_before_a_failover_come_back
+  kill "${BACKUP_SERVICE[@]}"
+}
