@@ -14,6 +14,8 @@ for archive in "$here"/*/setup.tar.gz; do
   cd "$(mktemp -d -p "$work")"
   tar -x --no-same-owner -f "$archive"
   cp -a demo released
+  # In the releases, a missing key meant that the pooled ports are open.
+  pooling=$(grep -o 'pooling: false' root/$node || echo 'pooling: true')
   mkdir -p root/var/lib/postgresql/demo empty
   touch root/var/lib/postgresql/demo/PG_VERSION
 
@@ -21,7 +23,7 @@ for archive in "$here"/*/setup.tar.gz; do
   spilo-setup install released/bundles/n1 --root root
   spilo-setup install released/bundles/n2 --root empty
   cmp {empty,released/bundles/n2}/etc/spilo/node.pem
-  grep -F 'pooling: true' root/$node
+  grep -F "$pooling" root/$node
 
   echo "an update keeps the secrets, the machines and the user's settings"
   spilo-setup update demo | grep -F host=10.0.0.1,10.0.0.2,10.0.0.5
@@ -30,7 +32,7 @@ for archive in "$here"/*/setup.tar.gz; do
   spilo-setup install demo/bundles/n1 --root root
   grep -F 'work_mem: 7MB' root/$node
   grep -F /mnt/backups root/$node
-  grep -F 'pooling: true' root/$node
+  grep -F "$pooling" root/$node
   cat demo/bundles/app_router/etc/spilo/*.yml | grep -Ff <(grep -A 2 ' proxy:' root/$node) |
     grep -c password
 

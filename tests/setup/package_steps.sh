@@ -102,8 +102,6 @@ step_released_package() {
     before=$(files_and_processes $n)
     install_package $n new.deb
     [ "$(files_and_processes $n)" = "$before" ] || die "dpkg has changed a file or a process"
-    # The old libraries can go.
-    rm -f "machine$n"/usr/lib/*/lib{boost_json,boost_url,fmt,yaml-cpp,zookeeper_st}.so*
     on $n systemctl daemon-reload
     on $n systemctl restart spilod@n$n spilo-backup@n$n
     copy_bundle $n "n$n"

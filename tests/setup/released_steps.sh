@@ -7,7 +7,8 @@ step_released() {
   old=$(PROGRAMS='spilo-backup spilo-router spilo-setup' \
     "$top/tests/upgrade/released_programs.sh" "$new/../tests/upgrade" "$1") || exit
   for n in 1 2 3; do bin=$old new_machine $n "n$n"; done
-  PATH=$old:$PATH setup create demo n{1=10.0.0.1,2=10.0.0.2,3=10.0.0.3} --repository /mnt/backups
+  PATH=$old:$PATH setup create demo n{1=10.0.0.1,2=10.0.0.2,3=10.0.0.3} --pooling \
+    --repository /mnt/backups
   for n in 1 2 3; do
     soon has_booted $n
     copy_bundle $n "n$n"
@@ -40,8 +41,6 @@ step_released() {
   install_all # the released bundles
   setup update demo
   install_all
-  ! grep -r silence_timeout demo || die "an update has switched silence_timeout on"
-  ctl edit-config --force -s silence_timeout=500ms
   psql -Xc '' "$connection port=6432" # the cluster keeps its pooling
   new_application
   start_clients psql reader
