@@ -1,5 +1,6 @@
 #include "settings.hpp"
 
+#include <arpa/inet.h>
 #include <unistd.h>
 #include <yaml-cpp/yaml.h>
 
@@ -19,6 +20,8 @@
 namespace router {
 namespace {
 
+using namespace std::chrono_literals;
+
 struct Key {
   std::string_view name, fallback, meaning;
 };
@@ -32,7 +35,7 @@ constexpr Key router_keys[] = {
     {"session_read_port", "", "the replicas, for any client; default: 6435 beside 6434"},
     {"socket_dir", "", "directory for Unix sockets of these two ports"},
     {"custom_parameters", "", "further names, such as app.tenant, that a move keeps"},
-    {"pooling", "", "the next two ports; default: true, but false with nodes"},
+    {"pooling", "false", "opens the next two ports, and needs PgBouncer"},
     {"write_port", "6432", "the primary, in transaction mode: not for all drivers"},
     {"read_port", "6433", "the replicas, in transaction mode; 0: off"},
     {"status_listen", "127.0.0.1:8009", "address of /health, /liveness and /metrics"},
@@ -69,6 +72,20 @@ std::string variable_of(std::string_view key,
 
 bool has_key(std::span<const Key> keys, std::string_view name) {
   return std::ranges::find(keys, name, &Key::name) != keys.end();
+}
+
+bool is_ipv6(const std::string& host) {
+  return host.find(':') != host.npos;
+}
+
+bool is_listen_address(const std::string& host) {
+  in6_addr bytes{};
+  if (!is_ipv6(host)) return host == "*" || ::inet_pton(AF_INET, host.c_str(), &bytes) == 1;
+  return ::inet_pton(AF_INET6, host.substr(0, host.find('%')).c_str(), &bytes) == 1;
+}
+
+bool includes_address(const std::string& wide, const std::string& host) {
+  return wide == "*" || wide == host || wide == (is_ipv6(host) ? "::" : "0.0.0.0");
 }
 
 struct Entry {
@@ -120,6 +137,7 @@ class Given {
   std::string account() const { return has_store() ? "router" : "proxy"; }
   std::string account_section() const { return "postgresql.authentication." + account(); }
 
+  bool has(const std::string& key) const { return set_.contains(key); }
   const std::string& text(const std::string& key) const { return values_.at(key); }
 
   [[noreturn]] void refuse(const std::string& key, std::string_view expected) const {
@@ -143,11 +161,21 @@ class Given {
   }
 
   std::int64_t bytes(const std::string& key) const {
-    const std::map<std::string_view, int> shifts = {{"", 0}, {"kB", 10}, {"MB", 20}, {"GB", 30}};
-    const auto [value, unit] = leading_number(text(key));
-    if (value < 0 || !shifts.contains(unit) || value > INT64_MAX >> shifts.at(unit))
-      refuse(key, "a number of bytes, kB, MB or GB");
-    return value << shifts.at(unit);
+    const auto value = spilo::parse_bytes(spilo::json::Value(text(key)));
+    if (!value || *value < 0) refuse(key, "a number of bytes, or a size such as 16MB");
+    return *value;
+  }
+
+  Duration time(const std::string& key,
+                std::chrono::seconds least,
+                std::chrono::seconds most) const {
+    const auto value = spilo::parse_duration(spilo::json::Value(text(key)));
+    if (!value || *value < least || *value > most)
+      refuse(key,
+             fmt::format("from {} to {} seconds, or such a time with a unit, as in 2min",
+                         least.count(),
+                         most.count()));
+    return std::chrono::duration_cast<Duration>(*value);
   }
 
   Endpoint endpoint(const std::string& key) const {
@@ -158,6 +186,7 @@ class Given {
 
     std::string host(all.substr(0, colon));
     std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
+    if (!is_listen_address(host)) refuse(key, "ADDRESS:PORT, with an IP address or *");
     return {host, static_cast<int>(port)};
   }
 
@@ -173,6 +202,11 @@ class Given {
     const char* end = text.data() + text.size();
     const char* rest = std::from_chars(text.data(), end, value).ptr;
     return {value, std::string_view(rest, end)};
+  }
+
+  void set(const std::string& key, std::string text) {
+    values_[key] = std::move(text);
+    set_.insert(key);
   }
 
   void add(std::string_view section,
@@ -193,7 +227,7 @@ class Given {
               section,
               entry.position.line + 1,
               entry.position.column + 1);
-        if (!entry.value.IsNull()) values_[name] = flat_text(name, entry.value);
+        if (!entry.value.IsNull()) set(name, flat_text(name, entry.value));
       }
     }
   }
@@ -203,19 +237,25 @@ class Given {
       for (const char* prefix : {"PATRONI_", "SPILO_"})
         if (const auto at = variables.find(variable_of(key.name, section, prefix));
             at != variables.end() && !at->second.empty())
-          values_[std::string(key.name)] = at->second;
+          set(std::string(key.name), at->second);
   }
 
   Values values_;
+  std::set<std::string> set_;  // the keys whose value is not the fallback
 };
 
 Place place_of(const Given& given, const Values& variables) {
   Place place;
   place.listen = split(given.text("listen"), ",\n");
-  if (place.listen.empty()) given.refuse("listen", "a list of IP addresses, or *");
+  if (place.listen.empty() || !std::ranges::all_of(place.listen, is_listen_address))
+    given.refuse("listen", "* or a list of IP addresses, without host names and ports");
+  for (const auto& host : place.listen)
+    for (const auto& other : place.listen)
+      if (&host != &other && includes_address(other, host))
+        given.refuse("listen", fmt::format("a list that covers {} only once", host));
   place.status = given.endpoint("status_listen");
 
-  const bool pooling = given.text("pooling").empty() ? given.has_store() : given.flag("pooling");
+  const bool pooling = given.flag("pooling");
   if (pooling && !given.has_store())
     given.refuse("pooling", "false with router.nodes: PgBouncer needs the password hashes");
 
@@ -230,7 +270,7 @@ Place place_of(const Given& given, const Values& variables) {
     place.ports[service] = port;
   }
 
-  if (place.ports.empty()) given.refuse("session_port", "a port if pooling is false");
+  if (place.ports.empty()) given.refuse("session_port", "a port, unless pooling is true");
   // A file with ports of its own may belong to one of several routers on the machine.
   if (given.text("session_read_port").empty() && given.text("session_port") == "6434" &&
       !taken.contains(6435))
@@ -367,6 +407,11 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
   Settings settings;
   settings.place = place_of(given, variables);
   settings.account = account_of(given, variables);
+  for (const char* key : {"write_port", "read_port", "pool_size", "pgbouncer"})
+    if (given.has(key) && !given.has("pooling"))
+      settings.warning = fmt::format(
+          "router.{} has no effect: the pooled ports are closed unless router.pooling is true",
+          key);
 
   settings.certfile = given.path("certfile");
   settings.keyfile = given.path(given.text("keyfile").empty() ? "certfile" : "keyfile");
@@ -380,8 +425,7 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
     if (name.find('.') == name.npos)
       given.refuse("custom_parameters", "a list of names with a dot, such as app.tenant");
 
-  settings.policy.failover_timeout =
-      std::chrono::seconds(given.number("failover_timeout", 1, 3600));
+  settings.policy.failover_timeout = given.time("failover_timeout", 1s, 1h);
   settings.policy.max_lag = given.bytes("max_lag");
   settings.policy.zone = top_level_text("site", documents, variables);
   if (const auto problem = spilo::zone_name_problem(settings.policy.zone); !problem.empty())
@@ -389,7 +433,7 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
   // PgBouncer compares a server's certificate with the whole list of hosts, as if it were one name.
   settings.policy.several_readers =
       settings.account.sslmode != "verify-full" || !settings.place.ports.contains(Service::read);
-  settings.shutdown_timeout = std::chrono::seconds(given.number("shutdown_timeout", 0, 86400));
+  settings.shutdown_timeout = given.time("shutdown_timeout", 0s, 24h);
 
   settings.pool_size = given.number("pool_size", 1, 100'000);
   settings.max_clients = given.number("max_clients", 1, 1'000'000);
@@ -425,6 +469,7 @@ Settings load_settings(const std::string& path) {
   for (const auto& file : files) documents.push_back(read_yaml(file));
 
   auto settings = parse_settings(documents, variables);
+  if (!settings.warning.empty()) log_line("WARNING", settings.warning);
   if (settings.place.ports.contains(Service::write))
     settings.binary = find_pgbouncer(settings.binary, variables["PATH"]);
   if (!settings.nodes_cafile.empty()) read_text(settings.nodes_cafile);

@@ -7,22 +7,6 @@
 
 namespace spilo::control {
 
-TEST_CASE("doctor: secrets in the cluster's configuration") {
-  const auto is_found = [](const char* key, const char* value) {
-    ClusterView view;
-    view.config.emplace().document.set(key, json::Value::array().push(value));
-    return std::ranges::count(findings_of_keys(view), "config-secret", &doctor::Finding::code) == 1;
-  };
-  CHECK(is_found("command", "PGPASSWORD='x' psql"));
-  CHECK(is_found("command", "pgbackrest --repo1-cipher-pass=x"));
-  CHECK(is_found("command", "curl -T %p ftp://backup:x@archive/%f"));
-  CHECK(is_found("pg_hba", "host all all samenet ldap ldapbindpasswd=x"));
-  CHECK(is_found("app.jwt_secret", "x"));
-  CHECK_FALSE(is_found("command", "PGPASSWORD=\"$(cat file)\" psql"));
-  CHECK_FALSE(is_found("command", "rsync %p rsync://backup@archive:873/%f"));
-  CHECK_FALSE(is_found("password_encryption", "scram-sha-256"));
-}
-
 TEST_CASE("doctor: the replication defaults") {
   const auto fixes = [](const char* document, std::size_t members) {
     ClusterView view;
@@ -96,7 +80,9 @@ TEST_CASE("doctor: each candidate needs a copy of a logical slot") {
   CHECK(found(failover, "null") == "n2?");
   CHECK(found(failover, failover) == "n2");  // the slot of a former primary
   CHECK(found(failover, R"([{"name": "a", "synced": true}])") == "");
-  view.config->logical_slots = {{"a"}};
+  view.status.unlisted_slots = {{"a"}};
+  CHECK(found(plain, "[]") == "n2");
+  view.config->logical_slots = std::exchange(view.status.unlisted_slots, {});
   CHECK(found(plain, plain) == "");
   CHECK(found(plain, R"([{"name": "a", "lost": true}, {"name": "b"}])") == "n2");
 }

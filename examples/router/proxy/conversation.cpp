@@ -13,6 +13,24 @@ std::string_view statement_name(Reader& fields) {
   return fields.text().substr(0, longest_name);
 }
 
+// The messages with which the server completes a request of the extended protocol.
+std::string_view last_answers_to(char request) {
+  switch (request) {
+    case 'P':
+      return "1";
+    case 'B':
+      return "2";
+    case 'C':
+      return "3";
+    case 'D':
+      return "Tn";
+    case 'E':
+      return "CIs";
+    default:
+      return "";
+  }
+}
+
 }  // namespace
 
 void Conversation::from_client(const Piece& piece) {
@@ -63,13 +81,15 @@ void Conversation::begin_request(const Piece& piece) {
       // The server ignores Sync during COPY FROM. After an early error it does not, and the count
       // is too low for a moment. A capture then gets an answer that it does not expect, and fails.
       open_batch_ |= syncs_since_execute_ > 0;
-      awaited_ -= std::min(awaited_, std::exchange(syncs_since_execute_, 0));
+      for (; syncs_since_execute_ > 0; --syncs_since_execute_)
+        if (!awaited_.empty() && awaited_.back() == 'S') awaited_.pop_back();
       return;
     default:
       return;
   }
-  open_batch_ = piece.type != 'Q' && piece.type != 'F' && piece.type != 'S';
-  if (!open_batch_) ++awaited_;
+  open_batch_ = !gets_ready_for_query(piece.type);
+  awaited_.push_back(piece.type);
+  if (skipping_) skip_to_sync();
 }
 
 void Conversation::read_sql(const Piece& piece) {
@@ -148,11 +168,12 @@ void Conversation::from_server(const Piece& piece) {
   partial_answer_ = !piece.last;
   if (!piece.first) return;
 
+  count_answer(piece.type);
   Reader fields(piece.body);
   if (piece.type == '1' || piece.type == '3') {
     if (unconfirmed_ > 0) --unconfirmed_;
   } else if (piece.type == 'E') {
-    failed_ = true;
+    failed_ = has_error_ = true;
   } else if (piece.type == 'C') {
     if (fields.text() == "LOAD") found_.obstacle = Reason::loaded_library;
   } else if (piece.type == 'S' && piece.last) {
@@ -162,9 +183,29 @@ void Conversation::from_server(const Piece& piece) {
     if (name == "client_encoding" && unnamed_ == Unnamed::copied) set_unnamed(Unnamed::unknown);
   } else if (piece.type == 'Z') {
     status_ = fields.bytes(1).front();
-    if (awaited_ > 0) --awaited_;
+    has_error_ = false;
     if (!unanswered()) settle();
   }
+}
+
+void Conversation::count_answer(char type) {
+  if (awaited_.empty()) return;
+  const char request = awaited_.front();
+  if (gets_ready_for_query(request)) {
+    if (type == 'Z') awaited_.pop_front();
+  } else if (type == 'E') {
+    skip_to_sync();
+  } else if (last_answers_to(request).find(type) != std::string_view::npos) {
+    awaited_.pop_front();
+  }
+}
+
+// After an error in the extended protocol, the server also skips each Query and FunctionCall.
+void Conversation::skip_to_sync() {
+  for (; !awaited_.empty() && awaited_.front() != 'S'; awaited_.pop_front())
+    if (awaited_.front() == 'Q') ++unconfirmed_;
+  skipping_ = awaited_.empty();
+  open_batch_ |= skipping_;
 }
 
 // After an error the server skips messages, so a Parse or Close may not have happened.
@@ -175,9 +216,25 @@ void Conversation::settle() {
   std::erase_if(statements_, [](const auto& entry) { return entry.second.closing; });
 }
 
+Conversation::Failures Conversation::fail_open_requests(const std::string& error) const {
+  const auto ready = message('Z', status_ == 'I' ? "I" : "E");
+  Failures answers;
+  bool has_error = has_error_;
+  for (const char request : awaited_) {
+    if (!std::exchange(has_error, true)) answers.now += error;
+    if (!gets_ready_for_query(request)) continue;
+    answers.now += ready;
+    has_error = false;
+  }
+
+  if (open_batch_ && !has_error) answers.now += error;
+  if (open_batch_) answers.to_batch_end = ready;
+  return answers;
+}
+
 bool Conversation::must_wait(const Piece& piece) const {
   if (!piece.first || open_batch_) return false;
-  if (awaited_ == 0) return status_ == 'I';
+  if (awaited_.empty()) return status_ == 'I';
   // A running COPY needs these.
   return std::string_view("dcfSH").find(piece.type) == std::string_view::npos;
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "proxy/arrival.hpp"
+#include "proxy/farewell.hpp"
 #include "proxy/snapshot.hpp"
 
 namespace router::proxy {
@@ -14,8 +15,12 @@ class Relay final : public Task {
   // Tells the client the reason, and counts it.
   void close(Reason reason, const std::string& detail = "");
 
+  void check_client() {
+    if (!finished) client_.stream->end_if_peer_is_gone();
+  }
+
   bool runs_request() const { return stage_ == Stage::relaying && conversation_.unanswered(); }
-  // Answers a request that the server has not seen with 57014.
+  // Answers a request that the server has not seen with 57014, unless another request follows it.
   void cancel_held_request();
   Seats cancels;  // under way to the server
 
@@ -35,6 +40,7 @@ class Relay final : public Task {
   void forward_requests();
   bool holds(const Piece& piece);
   void discard_requests();
+  void check_after_cancelled_begin(const Piece& piece);
   void read_answers();
   void take_answer(const Piece& piece);
   void server_has_ended(const ServerError* error);
@@ -60,6 +66,9 @@ class Relay final : public Task {
   bool may_restore() const;
   void restore();
   bool run_restore_script();
+  void send_to_new_server(Script script);
+  void await_replay();
+  bool may_stay() const { return backend_.stream && hub_.plan.server(backend_.endpoint).hold == 0; }
   void adopt_new_server();
   void await_turn();
   Catalog& catalog() const;
@@ -71,7 +80,8 @@ class Relay final : public Task {
   Stage stage_ = Stage::relaying;
   Order order_ = Order::go;
   Discard discard_ = Discard::nothing;
-  bool leaves_ = false;  // the client has sent Terminate
+  bool cancelled_begin_ = false;  // and no statement has come since
+  bool leaves_ = false;           // the client has sent Terminate
   Time last_answer_{};
 
   // The last survey that has dealt with this session.
@@ -98,11 +108,12 @@ class Relay final : public Task {
     std::optional<Seat> turn;
     std::optional<Dial> dial;
     Time deadline{};
+    std::optional<Time> awaits_replay_since;  // the script asks for the new server's position
+    Time next_try{};              // of that question, or of the move after Reason::behind
+    Duration between_tries{250};  // of the move
+    std::string origin;           // of a restored session: Snapshot::server_start
   };
   std::unique_ptr<Move> move_;
 };
-
-// Sends the rest of the stream's output, and closes it.
-void say_farewell(Hub& hub, std::unique_ptr<Stream> stream);
 
 }  // namespace router::proxy

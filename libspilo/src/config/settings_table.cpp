@@ -23,7 +23,8 @@ constexpr Key restapi[] = {
     {"authentication",
      Kind::object,
      "",
-     "`username` and `password` for requests that change something",
+     "`username` and `password` for requests that change something. Agents and `spiloctl` sign "
+     "with the password, and do not send it",
      Use::used,
      login},
     {"certfile", Kind::text, "", "certificate and key; with them the interface speaks HTTPS"},
@@ -210,6 +211,11 @@ constexpr Key postgresql[] = {
     {"use_unix_socket", Kind::boolean, "`false`", "the agent connects through the socket"},
     {"use_unix_socket_repl", Kind::boolean},
     {"krbsrvname", Kind::text, "", "Kerberos service name"},
+    {"channel_binding",
+     Kind::text,
+     "`prefer`",
+     "libpq's option for connections to other servers, unless the account has its own. With "
+     "`require`, a server must prove over TLS that it knows the SCRAM secret"},
     {"parameters", Kind::object, "", "PostgreSQL's parameters of this node"},
     {"parameters_primary",
      Kind::object,
@@ -306,7 +312,8 @@ constexpr Key bootstrap[] = {
     {"initdb",
      Kind::options,
      "",
-     "options for `initdb`, such as `[{encoding: UTF8}, data-checksums]`"},
+     "options for `initdb`, such as `[{locale: en_US.UTF-8}]`. A new cluster gets UTF-8 and data "
+     "checksums, unless this list has another encoding or `no-data-checksums`"},
     {"pg_hba", Kind::lines, "", "lines that are added to `pg_hba.conf`"},
     {"method",
      Kind::text,
@@ -316,7 +323,9 @@ constexpr Key bootstrap[] = {
     {"post_bootstrap",
      Kind::text,
      "",
-     "script that runs once in the new cluster; it gets a connection string"},
+     "script that runs once in the new cluster, before clients can connect. It gets the connection "
+     "string of a private socket, also in `PGHOST` and `PGPORT`. WAL is not archived yet, so it "
+     "can't make a backup"},
     {"post_init"},
     {"users", Kind::object, "", "", Use::not_yet}};
 // The keys at the top level of the file that are listed before the sections of the stores.

@@ -95,7 +95,7 @@ scenario_restore_cluster() {
   all_data_are_lost
 }
 
-repository_files() { find "$WORK/repository" -type f -printf '%p %s %T@\n' | sort; }
+repository_files() { find "$WORK/repository" -type f ! -name 'in-use*' -printf '%p %s %T@\n' | sort; }
 scratch_of() { find "$WORK/$1" -maxdepth 2 -name 'verify-demo-*'; }
 is_verifying() { [ -e "$(scratch_of "$1")/restored/postmaster.pid" ]; }
 listed() { ctl list | grep >/dev/null -- "$1"; }
@@ -111,7 +111,7 @@ verification_finds_damage() {
   sql n1 "create $key 'begin return i; end'; create index damaged on numbers (key(i))"
   sql n1 "create or replace $key 'begin return -i; end'"
   archived_row n1 3
-  check "a damaged index fails" backup_refuses "pg_amcheck fails" n2 verify
+  check "a damaged index fails" backup_refuses "amcheck fails" n2 verify
   check "and leaves no copy" gives "" scratch_of n2
   check "the leader shows it" soon has_metric n1 'spilo_backup_verification_problem.* 1$'
   check "and so does the doctor" eval '[[ $(ctl doctor -f json) == *backup-verification* ]]'

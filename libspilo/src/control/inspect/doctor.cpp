@@ -3,13 +3,13 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <tuple>
 
 #include "control/base/member_word.hpp"
 #include "control/inspect/why.hpp"
 #include "control/inspect/zone_checks.hpp"
 #include "model/codec.hpp"
+#include "model/logical_consumers.hpp"
 #include "model/silence_timeout.hpp"
 #include "model/spelling.hpp"
 #include "model/unknown_keys.hpp"
@@ -18,43 +18,6 @@ namespace spilo::control {
 namespace {
 
 namespace check = doctor::check;
-
-bool names_secret(std::string_view name) {
-  constexpr std::array endings = {
-      "password", "passwd", "secret", "token", "access_key", "secret_key", "_pass", "-pass"};
-  return std::ranges::any_of(endings, [&](const char* one) { return name.ends_with(one); });
-}
-
-// Finds NAME=VALUE with the name of a secret, and a URL with a password. `text` is in lower case.
-bool holds_secret(std::string_view text) {
-  const auto is_literal = [&](std::size_t from) {
-    const auto begin = text.find_first_not_of("'\"", from);
-    return begin != text.npos && std::string_view("$` ").find(text[begin]) == text.npos;
-  };
-
-  for (auto at = text.find('='); at != text.npos; at = text.find('=', at + 1))
-    if (names_secret(text.substr(0, at)) && is_literal(at + 1)) return true;
-
-  for (auto at = text.find("://"); at != text.npos; at = text.find("://", at + 1)) {
-    const auto end = text.find_first_of("@/ ", at + 3);
-    const auto colon = text.find(':', at + 3);
-    if (end != text.npos && text[end] == '@' && colon < end && is_literal(colon + 1)) return true;
-  }
-  return false;
-}
-
-void find_secrets(doctor::Findings& out, const std::string& path, const json::Value& value) {
-  if (const auto* object = value.as_object())
-    for (const auto& [key, child] : *object)
-      find_secrets(out, path.empty() ? key : path + "." + key, child);
-  if (const auto* list = value.as_array())
-    for (const auto& child : *list) find_secrets(out, path, child);
-
-  if (value.is_string() && holds_secret(lower_case(path + "=" + *value.as_string())))
-    out.add(check::config_secret,
-            path + " seems to contain a secret, and GET /config shows it without a login.",
-            "Move the secret into a file on each node, and replace it with a new one.");
-}
 
 // Once its key has expired, only its slot tells of a lost member.
 std::vector<std::string> absent_members(const ClusterView& view) {
@@ -126,10 +89,10 @@ const json::Array* logical_slots_of(const std::map<NodeName, json::Value>& answe
   return slots == nullptr ? nullptr : slots->as_array();
 }
 
-// The agents copy a listed slot, and PostgreSQL copies any other.
+// `by_agent`: the agents copy this slot. Otherwise only PostgreSQL can.
 void check_copy(doctor::Findings& out,
                 const std::string& name,
-                bool is_listed,
+                bool by_agent,
                 const json::Array* slots) {
   if (slots == nullptr)
     return out.skip(check::slot_copy,
@@ -138,17 +101,17 @@ void check_copy(doctor::Findings& out,
 
   const auto is_usable_copy = [&](const json::Value& slot) {
     return slot.get_string("name") == name && !slot.get_bool("lost") &&
-           (is_listed || slot.get_bool("synced"));
+           (by_agent || slot.get_bool("synced"));
   };
   if (std::ranges::any_of(*slots, is_usable_copy)) return;
   out.add(check::slot_copy,
           fmt::format("The member has no usable copy of the logical slot {}, so a failover to it "
                       "loses the slot.",
                       name),
-          is_listed ? "Wait for the copy; the agent's log tells what delays it. A member with the "
-                      "tag nostream gets none, so give it nofailover, too."
-                    : "Set sync_replication_slots and hot_standby_feedback to on, or list the slot "
-                      "under `slots`, with `spiloctl edit-config`.");
+          by_agent ? "Wait for the copy; the agent's log tells what delays it. A member with the "
+                     "tag nostream gets none, so give it nofailover, too."
+                   : "Remove the slot from `ignore_slots`, and switch use_slots on, with "
+                     "`spiloctl edit-config`.");
 }
 
 }  // namespace
@@ -161,15 +124,14 @@ std::vector<doctor::Finding> findings_of_slots(const ClusterView& view,
   doctor::Findings out;
   for (const auto& slot : *slots) {
     const auto name = slot.get_string("name");
-    const bool is_listed =
-        std::ranges::count(view.config->logical_slots, name, &LogicalSlot::name) > 0;
+    const bool by_agent = has_slot(copied_slots(*view.config, view.status), name);
     // For any other slot the leader reports unlisted-slot, unless it may be lost.
-    if (!is_listed && !slot.get_bool("failover")) continue;
+    if (!by_agent && !slot.get_bool("failover")) continue;
 
     for (const auto& member : view.members) {
       out.member = member.name.str();
       if (member.name != view.leader->holder && !member.tags.nofailover)
-        check_copy(out, name, is_listed, logical_slots_of(answers, member.name));
+        check_copy(out, name, by_agent, logical_slots_of(answers, member.name));
     }
   }
   return std::move(out.all);
@@ -220,7 +182,6 @@ std::vector<doctor::Finding> findings_of_keys(const ClusterView& view) {
       out.add(check::paused,
               "The cluster is paused, so it has no automatic failover.",
               "Run `spiloctl resume`.");
-    find_secrets(out, "", config->document);
     for (const auto& path : unknown_keys(config->document))
       out.add(
           check::unknown_setting,
