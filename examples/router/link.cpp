@@ -26,6 +26,14 @@ constexpr const char* digest_of_logins =
     "SELECT sha256(textsend(concat(array_agg(l ORDER BY username)))) FROM ({}) l";
 constexpr const char* admitted_logins = "SELECT username, secret FROM spilo.logins()";
 constexpr const char* refused_logins = "SELECT username, '' AS secret FROM spilo.refused_roles()";
+// An agent of release 0.4 does not create this table.
+constexpr const char* has_served_table =
+    "has_table_privilege(to_regclass('spilo.served'), 'UPDATE')";
+constexpr const char* last_served =
+    "SELECT encode(timestamptz_send(server_start), 'hex') FROM spilo.served";
+constexpr const char* note_serving =
+    "UPDATE spilo.served SET server_start = pg_postmaster_start_time() "
+    "WHERE server_start IS DISTINCT FROM pg_postmaster_start_time()";
 
 // A standby can't notify, so it is asked for a hold more often than the primary.
 constexpr Duration ask_primary_after{1000};
@@ -111,7 +119,7 @@ struct Link::Shared {
     proxy::Progress::Drain drain;
     proxy::Progress::Survey survey;
     int resumed = 0;
-    long routers = 0;
+    long routers = 0, role_question = 0;
     bool expects_promotion = false;
     bool closed = false;
   };
@@ -172,8 +180,9 @@ class Link::Observer {
     report_.resumption = ++resumptions;
     bool listening = false, active = false;
     std::optional<std::int64_t> earlier;
-    report_.connection_limit =
-        std::atol(session.query(proxy::connection_limit_sql).at(0).at(0).c_str());
+    const auto facts =
+        session.query(fmt::format("{}, {}", proxy::connection_limit_sql, has_served_table)).at(0);
+    report_.connection_limit = std::atol(facts.at(0).c_str());
     const auto question = fmt::format(
         "SELECT {}{}, {}", is_lock_free(Lock::hold), and_state, is_lock_free(Lock::survey));
     while (!orders_.closed) {
@@ -187,7 +196,7 @@ class Link::Observer {
         continue;  // a hold may have begun before this
       }
       if (!standby && !active && orders_.resumed == report_.resumption) {
-        become_active(session);
+        become_active(session, facts.at(1) == "t");
         active = true;
         continue;  // the same
       }
@@ -201,7 +210,10 @@ class Link::Observer {
       publish(standby ? Status::standby : active ? Status::primary : Status::resuming);
 
       const bool promoting = standby && orders_.member.part == Member::Part::leader;
-      const auto usual = between_questions(standby);
+      auto usual = between_questions(standby);
+      if (is_asked_for_roles())
+        usual = std::clamp(
+            std::chrono::ceil<Duration>(earliest_logins_ - clock_now()), Duration(0), usual);
       wait(promoting || report_.survey != 0 ? soon() : usual, session.socket());
     }
   }
@@ -228,14 +240,26 @@ class Link::Observer {
 
   // This router's sessions have their locks and channels again. Those of the other routers get a
   // moment to do the same.
-  void become_active(Session& session) {
+  void become_active(Session& session, bool has_table) {
     report_.overtaken = holders_of(Lock::active, session) > 0;
+    report_.served = has_table ? ask_served(last_served, session) : "";
     take_lock(Lock::present, session);
     const auto deadline = clock_now() + for_other_routers;
     while (!report_.overtaken && holders_of(Lock::present, session) < orders_.routers &&
            clock_now() < deadline)
       wait(Duration(3));
     take_lock(Lock::active, session);
+    if (has_table) ask_served(note_serving, session);
+  }
+
+  // A locked or damaged table closes the sessions with locks or LISTEN, but holds no other client.
+  static std::string ask_served(const char* statement, Session& session) try {
+    const auto rows = session.query(statement);
+    return rows.empty() ? "unknown" : rows[0].at(0);
+  } catch (const std::runtime_error& error) {
+    if (!session.idle()) throw;
+    log_line("WARNING", fmt::format("the table spilo.served can't be used: {}", error.what()));
+    return "unknown";
   }
 
   // PRESENT stays until the session ends, so that a slower router still counts this one.
@@ -272,12 +296,26 @@ class Link::Observer {
     return payload.has_value();
   }
 
-  // PostgreSQL has no trigger for roles, so the router has to ask.
-  void refresh_logins(Session& session) try {
-    if (!orders_.member.leads()) return report_.logins.reset();
-    if (clock_now() < next_logins_) return;
-    next_logins_ = clock_now() + ask_primary_after;
+  bool is_asked_for_roles() const {
+    return orders_.member.leads() && orders_.role_question != report_.role_question;
+  }
 
+  // PostgreSQL has no trigger for roles, so the router has to ask. Any client can make it ask, so a
+  // pause limits the load on the server.
+  void refresh_logins(Session& session) {
+    if (!orders_.member.leads()) return report_.logins.reset();
+    const auto began = clock_now();
+    if (began < (is_asked_for_roles() ? earliest_logins_ : next_logins_)) return;
+
+    read_logins(session);
+    report_.role_question = orders_.role_question;
+    const auto now = clock_now();
+    next_logins_ = began + ask_primary_after;
+    earliest_logins_ =
+        now + std::clamp<Time::duration>(4 * (now - began), Duration(20), ask_primary_after);
+  }
+
+  void read_logins(Session& session) try {
     const auto* list = orders_.account.has_store ? admitted_logins : refused_logins;
     const auto digest = session.query(fmt::format(digest_of_logins, list)).at(0).at(0);
     if (report_.logins && digest == digest_) return;
@@ -305,7 +343,7 @@ class Link::Observer {
         status == Status::stopping && !(drain.hold == report_.hold && drain.idle && drain.ready);
     if (changed || draining || before.seen.hold_limit != report_.seen.hold_limit ||
         before.logins != report_.logins || before.resumption != report_.resumption ||
-        before.survey != report_.survey)
+        before.survey != report_.survey || before.role_question != report_.role_question)
       shared_->on_change();
   }
 
@@ -345,7 +383,7 @@ class Link::Observer {
   Shared::Orders orders_;
   Report report_;
   Time last_change_ = clock_now();
-  Time next_logins_{};
+  Time next_logins_{}, earliest_logins_{};
   std::string digest_;
   bool unsurveyed_ = false;  // the session has that lock, and names no stuck session
   Complaint about_server_, about_logins_;
@@ -394,6 +432,11 @@ void Link::confirm(const proxy::Progress::Drain& drain) {
 void Link::confirm(const proxy::Progress::Survey& survey) {
   const std::lock_guard lock(shared_->mutex);
   if (std::exchange(shared_->orders.survey, survey) != survey) shared_->wake();
+}
+
+void Link::ask_for_roles(long question) {
+  const std::lock_guard lock(shared_->mutex);
+  if (std::exchange(shared_->orders.role_question, question) != question) shared_->wake();
 }
 
 void Link::resume(int resumption, long routers) {

@@ -4,16 +4,18 @@ import ctypes
 import os
 import pathlib
 import random
+import socket
 import struct
 import sys
 import threading
 import time
 from typing import Callable
 
-from protocol_client import FLUSH, SYNC, Client, Closed, execute, message, parse, query
+from protocol_client import FLUSH, SYNC, Client, Closed, execute, field, message, parse, query
 
 Request = str | bytes
 PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_FOR_THREADS = 0x4206, 0x4207, 0x40000000
+SO_ATTACH_FILTER = 26
 
 
 def do(command: str) -> str:
@@ -46,6 +48,14 @@ def soon(question: Callable[[], object], wanted: object) -> None:
 
 SET_BY_BIND = parse("", "SELECT set_config($1, $2, false)") + execute("", "app.tenant", "2")
 COUNT_LOCK = "SELECT pg_advisory_unlock({0}), pg_advisory_unlock({0}), pg_advisory_unlock({0})"
+DECLARE = "BEGIN; DECLARE c CURSOR FOR SELECT 7"
+COMMIT = parse("commit", "COMMIT") + execute("commit")  # keeps the unnamed statement
+REDECLARE = b"".join(
+    parse("", sql) + execute("") for sql in ("BEGIN", "DECLARE c CURSOR FOR SELECT 8")
+)
+FETCH = parse("f", "FETCH c")
+IN_TOKYO = parse("", "SET LOCAL timezone = 'Asia/Tokyo'") + execute("")
+MIDNIGHT = parse("s", "SELECT timestamptz '2027-01-01' = '2027-01-01 00:00+09'")
 # What a session does, what it asks after a move, and the answer.
 MOVED: list[tuple[list[Request], Request, str]] = [
     (["SET work_mem = '7MB'", "SET search_path = ''"], "SHOW work_mem; SHOW search_path", '7MB,""'),
@@ -65,6 +75,12 @@ MOVED: list[tuple[list[Request], Request, str]] = [
     ([parse("", "SELECT $1::int + 2")], execute("", "1"), "3"),
     ([parse("", "SELECT 1"), "SELECT 2"], execute(""), "26000"),
     ([parse("", "SELECT nonsense")], "SELECT 1", "1"),
+    ([parse("", "SELECT nonsense") + query("SELECT 2")], "SELECT 1", "1"),
+    ([IN_TOKYO + MIDNIGHT, "DISCARD PLANS"], IN_TOKYO + execute("s"), "t"),
+    ([DECLARE, FETCH, "COMMIT"], REDECLARE + execute("f") + COMMIT, "8"),
+    ([DECLARE, FETCH, parse("e", "EXECUTE f"), "COMMIT"], execute("e"), "34000"),
+    ([DECLARE, parse("f", ';/* /* a */ */ -- b\nfetch"c"'), "COMMIT"], execute("f"), "34000"),
+    ([DECLARE, parse("", "FETCH c"), COMMIT], execute(""), "34000"),
     (["PREPARE p (int) AS SELECT $1 + 3"], "EXECUTE p (1)", "4"),
     (["PREPARE p AS SELECT 1", "DEALLOCATE p"], "EXECUTE p", "26000"),
     (['LISTEN "a ""b"'], "SELECT pg_listening_channels()", 'a "b'),
@@ -205,14 +221,31 @@ def full_server(count: int) -> None:
 
 def hung_proxy(count: int) -> None:
     """The main process replaces a worker in which only the proxy's thread stands still."""
-    client, worker = connect(), do("worker_of 1")
+    # Python's TLS can hide a reset.
+    do("admit_without_tls")
+    client, worker = connect(tls="off", database="template1"), do("worker_of 1")
     tasks = pathlib.Path(f"/proc/{worker}/task").iterdir()
     (thread,) = (int(it.name) for it in tasks if (it / "comm").read_text() == "spilo-proxy\n")
     for request in PTRACE_SEIZE, PTRACE_INTERRUPT:
         expect(ctypes.CDLL(None).ptrace(request, thread, None, None), 0, "ptrace")
     soon(lambda: os.WIFSIGNALED(os.waitpid(thread, WAIT_FOR_THREADS | os.WNOHANG)[1]), True)
-    expect(outcome(client.results)[:4], "none")
+    expect(outcome(client.results)[:5], "reset")
     expect(connect().ask("SELECT 1"), "1")
+
+
+def vanished_client(count: int) -> None:
+    """A client that acknowledges no answer loses its lock. One that only reads none keeps its own."""
+    slow, gone = (prepared([f"SELECT pg_advisory_lock({key})", "LISTEN news"]) for key in (44, 45))
+    slow.send(query("SELECT repeat('x', 1000) FROM generate_series(1, 50000)"))
+    # A socket filter with one instruction, which drops each packet.
+    drop = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
+    program = struct.pack("HP", 1, ctypes.addressof(drop))
+    gone.socket.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
+    # Unlike the answer to a query, a notification needs no packet of the client.
+    other = connect()
+    other.ask("NOTIFY news")
+    soon(lambda: other.ask("SELECT pg_try_advisory_xact_lock(45)"), "t")
+    expect((len(slow.results()), slow.ask("SELECT pg_advisory_unlock(44)")), (50000, "t"))
 
 
 def in_background(action: Callable[[], object]) -> threading.Thread:
@@ -274,6 +307,33 @@ def cancels(count: int) -> None:
     expect("administrator" in outcome(lambda: terminated.ask("SELECT 1")), True)
 
 
+def cancelled_begins(count: int) -> None:
+    """No cancel makes a statement run outside of the transaction in which it was sent."""
+    do("create_session_objects")
+    begin, insert = query("BEGIN"), query("INSERT INTO games VALUES (1)")
+    prepared_begin = execute("begin") + SYNC
+    clients = [prepared([parse("begin", "BEGIN")]) for _ in range(5)]
+    simple, extended, late, unfinished, patient = clients
+    do("begin_hold 60000")
+    requests = begin + insert, prepared_begin + insert, begin, execute("begin"), begin
+    for client, request in zip(clients, requests):
+        client.send(request)
+    do("await_waiting 5")
+    for client in clients:
+        client.cancel()
+    late.send(insert)
+    unfinished.send(SYNC + insert)
+    do("end_session holder")
+
+    for client in simple, extended:
+        expect([client.results(), client.results(), client.ask("ROLLBACK")], [[], [], ""])
+    for client in late, unfinished:
+        expect((client.results(), outcome(client.results)[:5]), (["57014"], "57P01"))
+    expect(patient.results(), ["57014"])
+    expect((patient.ask("BEGIN"), patient.ask("SELECT count(*) FROM games")), ("", "0"))
+    patient.close()
+
+
 def logins(count: int) -> None:
     def login(**options: str) -> str:
         return outcome(lambda: connect(1, 6434, **options).ask("SELECT 1"))[:5]
@@ -303,6 +363,14 @@ def logins(count: int) -> None:
     expect("57P01" in (got := outcome(lambda: changed.ask("SELECT 1"))) and "login" in got, True)
 
 
+def new_roles(count: int) -> None:
+    for number in range(5):
+        do(f"create_role new{number}")
+        client = connect(user=f"new{number}", password="x")
+        expect(client.ask("SELECT 1"), "1")
+        client.close()
+
+
 def locks(count: int) -> None:
     """Clients of one router neither take a lock of the other's session nor notify unheard."""
     holder = prepared(["SELECT pg_advisory_lock(42)", "LISTEN news"])
@@ -330,6 +398,19 @@ def locks(count: int) -> None:
     expect(outcome(lambda: holder.ask("SELECT 1"))[:5] in ("57P01", "08006"), True)
 
 
+def missed_primary(count: int) -> None:
+    """A router is frozen for the whole life of a primary, and is the first one on the next."""
+    missing = [prepared(["SELECT pg_advisory_lock(43)"]), prepared(["LISTEN news"])]
+    plain, other = prepared(["SET a.b = 1"]), connect(2)
+    do("switch_over_with_frozen_drained_router")
+    expect(other.ask("SELECT pg_try_advisory_xact_lock(43), pg_notify('news', '')"), "t|")
+    do("restart_and_thaw_router")
+    expect(plain.ask("SHOW a.b"), "1")
+    for client in missing:
+        got = outcome(lambda: client.ask("SELECT 1"))
+        expect(got.startswith("57P01") and "other clients" in got, True, got)
+
+
 def reads(count: int) -> None:
     clients = [connect(router, 6435) for router in (1, 1, 2, 2)]
     for client in clients:
@@ -341,6 +422,23 @@ def reads(count: int) -> None:
         soon(lambda: client.ask("SELECT pg_is_in_recovery()"), "t")
 
 
+def lagging_reads(count: int) -> None:
+    """A read session moves only to a replica that has the rows which the session has read."""
+    do("create_session_objects")
+    do("send_reads_to_leader")
+    reader, ask = connect(1, 6435), "SELECT count(*), pg_is_in_recovery() FROM games"
+    do("on_replicas pg_wal_replay_pause")
+    writer = prepared(["SET synchronous_commit = off", "INSERT INTO games VALUES (1)"])
+    expect(reader.ask(ask), "1|f")
+    do("send_reads_to_replicas")
+    soon(lambda: connect(1, 6435).ask("SELECT pg_is_in_recovery()"), "t")
+    expect([reader.ask(ask) for _ in range(20)], ["1|f"] * 20)
+    do("on_replicas pg_wal_replay_resume")
+    soon(lambda: reader.ask(ask), "1|t")
+    reader.close()
+    writer.close()
+
+
 def crash(count: int) -> None:
     for fault in "kill_node", "freeze_node":
         idle, busy = connect(), connect(application_name="sleeper")
@@ -349,8 +447,34 @@ def crash(count: int) -> None:
         do(f"strike_leader {fault}")
         expect(connect().ask("SELECT pg_is_in_recovery()"), "f", "a login waits")
         expect(outcome(idle.results)[:5], "57P01", fault)
-        expect(outcome(busy.results)[:5], "08006", fault)
+        expect(busy.results(), ["08006"], fault)
+        expect(outcome(lambda: busy.ask("SELECT 1"))[:5], "08006", fault)
         do("revive_leader")
+
+
+def open_requests(count: int) -> None:
+    """A request that may have run gets ERROR. Only the next one gets FATAL."""
+    sleep = "SELECT pg_sleep(600)"
+    batch = parse("", sleep) + execute("")
+    # What is open at the end, what the client sends after the first error, and the further errors.
+    cases = [
+        (query(sleep), b"", 0),
+        (batch + SYNC + batch + SYNC + query(sleep), b"", 2),
+        (batch + FLUSH, SYNC, 0),
+    ]
+    for requests, rest, further in cases:
+        client = connect(application_name="sleeper")
+        client.send(requests)
+        do("soon has_session sleeper")
+        do("end_session sleeper")
+        kind, body = client.receive()
+        while kind != "E":
+            kind, body = client.receive()
+        expect(field(body, "C"), "57P01")
+        client.send(rest)
+        expect([client.results() for _ in range(1 + further)], [[]] + [["57P01"]] * further)
+        expect(outcome(lambda: client.ask("SELECT 1"))[:5], "57P01")
+        soon(lambda: do("backends application_name='sleeper'"), 0)
 
 
 def update(count: int) -> None:

@@ -23,7 +23,8 @@ constexpr Key restapi[] = {
     {"authentication",
      Kind::object,
      "",
-     "`username` and `password` for requests that change something",
+     "`username` and `password` for requests that change something. Agents and `spiloctl` sign "
+     "with the password, and do not send it",
      Use::used,
      login},
     {"certfile", Kind::text, "", "certificate and key; with them the interface speaks HTTPS"},
@@ -210,6 +211,11 @@ constexpr Key postgresql[] = {
     {"use_unix_socket", Kind::boolean, "`false`", "the agent connects through the socket"},
     {"use_unix_socket_repl", Kind::boolean},
     {"krbsrvname", Kind::text, "", "Kerberos service name"},
+    {"channel_binding",
+     Kind::text,
+     "`prefer`",
+     "libpq's option for connections to other servers, unless the account has its own. With "
+     "`require`, a server must prove over TLS that it knows the SCRAM secret"},
     {"parameters", Kind::object, "", "PostgreSQL's parameters of this node"},
     {"parameters_primary",
      Kind::object,

@@ -98,6 +98,8 @@ struct Member {
   std::string zone = {};     // the field `site`; empty: none
   // What this replica lacks to do a primary's whole job, such as a library. libspilo only.
   std::vector<std::string> unfit = {};
+  // Its agent knows the defaults of model/replication_defaults.hpp. libspilo only, from 0.5.0 on.
+  bool sets_defaults = false;
   bool operator==(const Member&) const = default;
 };
 
@@ -172,6 +174,9 @@ struct ClusterStatus {  // key `status`
   std::vector<std::string> failover_slots = {};
   // LogicalSlot::restart of the leader's logical slots. libspilo only.
   std::map<std::string, Lsn> slot_restarts = {};
+  // Name, database and plugin of each logical slot that the replicas copy although the
+  // configuration does not list it. Sorted by name. libspilo only.
+  std::vector<LogicalSlot> unlisted_slots = {};
   bool operator==(const ClusterStatus&) const = default;
 };
 

@@ -128,6 +128,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.branched_early = data.get_bool("branched_early");
   out.can_fence = data.get_bool("can_fence");
   out.can_upgrade = data.get_bool("can_upgrade");
+  out.sets_defaults = data.get_bool("sets_defaults");
   out.data_unusable = data.get_bool("data_unusable");
   out.zone = data.get_string("site");
   out.unfit = lacks_in(data.find("unfit"));
@@ -178,6 +179,7 @@ std::string dump_member(const Member& member) {
   if (member.branched_early) out.set("branched_early", true);
   if (member.can_fence) out.set("can_fence", true);
   if (member.can_upgrade) out.set("can_upgrade", true);
+  if (member.sets_defaults) out.set("sets_defaults", true);
   if (member.data_unusable) out.set("data_unusable", true);
   if (!member.zone.empty()) out.set("site", member.zone);
   if (!member.unfit.empty()) out.set("unfit", lacks_json(member.unfit));
@@ -331,6 +333,14 @@ ClusterStatus parse_status(std::string_view text) {
   if (const auto* restarts = data.find("slot_restarts"); restarts && restarts->is_object())
     for (const auto& [name, position] : *restarts->as_object())
       out.slot_restarts[name] = lsn_of(&position);
+  if (const auto* unlisted = data.find("unlisted_slots"); unlisted && unlisted->is_object())
+    for (const auto& [name, about] : *unlisted->as_object())
+      if (is_slot_name(name))
+        out.unlisted_slots.push_back({.name = name,
+                                      .database = about.get_string("database"),
+                                      .plugin = about.get_string("plugin"),
+                                      .unlisted = true});
+  std::ranges::sort(out.unlisted_slots, {}, &LogicalSlot::name);
   out.replayed = replayed_in(data);
   out.paused = NodeName(data.get_string("paused"));
   out.zone = data.get_string("current_site");
@@ -370,6 +380,13 @@ std::string dump_status(const ClusterStatus& status) {
     auto restarts = json::Value::object();
     for (const auto& [name, position] : status.slot_restarts) restarts.set(name, number(position));
     out.set("slot_restarts", std::move(restarts));
+  }
+  if (!status.unlisted_slots.empty()) {
+    auto unlisted = json::Value::object();
+    for (const auto& slot : status.unlisted_slots)
+      unlisted.set(slot.name,
+                   json::Value::object().set("database", slot.database).set("plugin", slot.plugin));
+    out.set("unlisted_slots", std::move(unlisted));
   }
   if (!status.lost_slots.empty()) {
     auto lost = json::Value::object();

@@ -1,6 +1,7 @@
 // Applies the cluster's configuration, and writes it to a store that lacks it.
 #include "duties/duties.hpp"
 #include "model/keys.hpp"
+#include "model/logical_consumers.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -20,8 +21,14 @@ void apply_cluster_config(Plan& plan) {
   if (refused &&
       std::exchange(plan.memory.damage_told, cluster.config_version) != cluster.config_version)
     plan.emit(Warn{store::old_config_problem(plan)});
-  if (cluster.config && stored && plan.mem.config_applied != cluster.config_version) {
-    plan.emit(Configure{*cluster.config});
+  const bool changed = plan.mem.config_applied != cluster.config_version ||
+                       plan.mem.unlisted_applied != cluster.status.unlisted_slots;
+  if (cluster.config && stored && changed) {
+    // The copies of unlisted slots need the same parameters, such as hot_standby_feedback.
+    auto config = *cluster.config;
+    config.logical_slots = copied_slots(config, cluster.status);
+    plan.emit(Configure{std::move(config)});
+    plan.memory.unlisted_applied = cluster.status.unlisted_slots;
     plan.memory.config_applied = cluster.config_version;
     plan.memory.reload_due = true;
   }
@@ -77,13 +84,15 @@ void keep_config(Plan& plan) {
   const bool demoted =
       site::streams_from_outside(plan) && cluster.term.follows_outside && !cluster.term.own_history;
   const bool discarded = demoted && section != nullptr && section->find("discard") != nullptr;
-  if (stored && !(editable && (untold || discarded))) return;
+  if (stored && !editable) return;
   if (discarded) section->erase("discard");
   if (untold) document.set("failsafe_mode", true);
   // If this node knows synchronous mode only from `sync`, its document would switch the mode off.
-  const auto own = parse_dynamic_config(document);
-  if (!stored && plan.synchronous && own && !own->synchronous_mode)
+  const auto own = stored ? std::nullopt : parse_dynamic_config(document);
+  if (plan.synchronous && own && !own->synchronous_mode)
     document.set("synchronous_mode", plan.config.quorum_mode ? "quorum" : "on");
+  sync::add_defaults(plan, document);
+  if (stored && document == cluster.config->document) return;
   write(plan, InFlight::config, keys::config, json::dump(document), cluster.config_version);
 }
 
