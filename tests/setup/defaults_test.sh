@@ -19,26 +19,26 @@ flat() {
       path = keys[0]; for (i = 1; i <= depth; ++i) path = path "." keys[i]
       sub(/^ *[^ ]+ */, ""); if ($0 != "") print path ": " $0 }' "$1"
 }
-image() {
+print_config() {
   env -i PATH="$PATH" HOSTNAME=n1 POD_IP=10.0.0.1 PGPASSWORD_SUPERUSER=a PGPASSWORD_STANDBY=b "$@" \
     spilo-appliance --print-config
 }
 
 # check WAY KEY…: the way's first configuration of a cluster has only these keys.
 check() {
-  local further
-  further=$(sed -n 's/^bootstrap\.dcs\.//p' "$1" | grep -vE "^($(IFS='|' && echo "${*:2}")): " || true)
-  [ -z "$further" ] || die "$1 has defaults of its own: $further"
+  local keys risky='log_(min_duration_[a-z]+|statement|lock_waits|temp_files)\b|synchronous_commit'
+  risky+='|fsync|no-data-checksums|host[^,]* trust|pooling: true|change-me'
+  keys=$(IFS='|' && echo "${*:2}")
+  ! sed -n 's/^bootstrap\.dcs\.//p' "$1" | grep -vE "^($keys): " || die "$1 has defaults of its own"
   grep -qE '^restapi\.authentication.*password' "$1" || die "$1 has no REST password"
-  ! grep -E 'log_(min_duration_[a-z]+|statement|lock_waits|temp_files)\b|synchronous_commit|fsync' "$1" ||
-    die "$1 logs values, or weakens commits"
-  ! grep -E 'no-data-checksums|host[^,]* trust|pooling: true|change-me' "$1" || die "$1 is not safe"
+  ! grep -E "$risky" "$1" || die "$1 is not safe"
 }
 
 spilod --generate-sample-config sample.yml
-flat sample.yml | sed 's/^\(bootstrap.dcs.postgresql\): {parameters: {\(max_connections: [0-9]*\)}}$/\1.parameters.\2/' >spilod
+flat sample.yml |
+  sed -E 's/: \{parameters: \{(max_connections: [0-9]+)\}\}$/.parameters.\1/' >sample
 sizes='postgresql.parameters.max_[a-z_]+'
-check spilod "$sizes"
+check sample "$sizes"
 
 # spilo-setup knows that it has three machines, and a fast etcd.
 spilo-setup create demo n{1=10.0.0.1,2=10.0.0.2,3=10.0.0.3} >/dev/null
@@ -46,14 +46,17 @@ flat demo/bundles/n1/etc/spilo/n1.yml >setup
 check setup silence_timeout
 
 # The image has no CA for its nodes, and keeps the tuning of the Spilo image.
-tuning='postgresql.parameters.(wal_compression|huge_pages|tcp_keepalives_[a-z]+|autovacuum_[a-z_]+|log_checkpoints|log_autovacuum_min_duration)'
-of_image=("$sizes" "$tuning" x-image-defaults postgresql.channel_binding postgresql.parameters.password_encryption)
-image SCOPE=demo ETCD3_HOSTS=10.0.0.9:2379 >image
+of_image=("$sizes" x-image-defaults postgresql.channel_binding
+  postgresql.parameters.{password_encryption,wal_compression,huge_pages,log_checkpoints}
+  postgresql.parameters.{tcp_keepalives,autovacuum,log_autovacuum}'_[a-z_]+')
+print_config SCOPE=demo ETCD3_HOSTS=10.0.0.9:2379 >image
 check image "${of_image[@]}"
 
-helm=$(kubernetes_program helm) || { echo "the chart is not compared, because helm is missing"; exit 0; }
-KUBECONFIG=/dev/null "$helm" template demo "$top/examples/kubernetes/chart" --set router.enabled=true >objects
-image SCOPE=demo "RESTAPI_LOGIN=$(sed -n 's/.*RESTAPI_LOGIN, value: "\([a-z]*\)".*/\1/p' objects)" \
-  "SPILO_CONFIGURATION=$(sed -n 's/^  SPILO_CONFIGURATION: "\(.*\)"$/\1/p' objects | tr -d '\\')" >chart
+helm=$(kubernetes_program helm) || { echo "helm is missing, so the chart is left out"; exit 0; }
+KUBECONFIG=/dev/null "$helm" template demo "$top/examples/kubernetes/chart" \
+  --set router.enabled=true >objects
+login=$(sed -n 's/.*RESTAPI_LOGIN, value: "\([a-z]*\)".*/\1/p' objects)
+configuration=$(sed -n 's/\\//g; s/^  SPILO_CONFIGURATION: "\(.*\)"$/\1/p' objects)
+print_config SCOPE=demo "RESTAPI_LOGIN=$login" "SPILO_CONFIGURATION=$configuration" >chart
 check chart "${of_image[@]}"
 grep -qF '\"pooling\": false' objects || die "the chart opens the pooled ports"
