@@ -179,17 +179,11 @@ TEST_CASE("appliance: a variable, and what it makes of the configuration") {
        "postgresql.pg_hba",
        R"(["local all all peer"])",
        "SPILO_CONFIGURATION"},
-      {{},
-       "bootstrap.initdb",
-       R"([{"encoding":"UTF8"},{"locale":"en_US.UTF-8"},"data-checksums"])",
-       "default"},
-      {{{"INITDB_LOCALE", "C"}},
-       "bootstrap.initdb",
-       R"([{"encoding":"UTF8"},{"locale":"C.UTF-8"},"data-checksums"])",
-       "INITDB_LOCALE"},
+      {{}, "bootstrap.initdb", R"([{"locale":"en_US.UTF-8"}])", "default"},
+      {{{"INITDB_LOCALE", "C"}}, "bootstrap.initdb", R"([{"locale":"C.UTF-8"}])", "INITDB_LOCALE"},
       {{{"SPILO_CONFIGURATION", "{bootstrap: {initdb: [{auth-local: trust}]}}"}},
        "bootstrap.initdb",
-       R"([{"auth-local":"trust"},{"encoding":"UTF8"},{"locale":"en_US.UTF-8"},"data-checksums"])",
+       R"([{"auth-local":"trust"},{"locale":"en_US.UTF-8"}])",
        "SPILO_CONFIGURATION"},
   };
   for (const auto& row : rows) {
@@ -527,6 +521,7 @@ TEST_CASE("appliance: a restore in place continues the cluster's own archive") {
   const auto plain = restore({});
   CHECK(plain.errors.empty());
   CHECK(plain.backups.source.address == plain.backups.own.address);
+  CHECK(at(plain, "bootstrap.clone.in_place") != "(none)");
   CHECK(at(plain, "bootstrap.clone.own") == "(none)");
   CHECK(at(plain, "bootstrap.clone.unclear") == "(none)");
 

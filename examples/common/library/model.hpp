@@ -5,4 +5,5 @@
 #include "model/replication_defaults.hpp"
 #include "model/session_timeouts.hpp"
 #include "model/verification.hpp"
+#include "model/written_values.hpp"
 #include "model/zone_name.hpp"

@@ -20,6 +20,7 @@ constexpr std::size_t spare_arrivals = 100;
 constexpr std::size_t most_named_sessions = 100;
 // A survey ends without the sessions that reach no safe point in this time.
 constexpr Duration for_busy_sessions{250};
+constexpr Duration between_client_checks = std::chrono::seconds(5);
 
 void limit_names(StuckSessions& stuck) {
   while (stuck.size() > most_named_sessions) stuck.erase(stuck.begin());
@@ -96,6 +97,7 @@ class Proxy::Loop {
     callbacks_.on_life();
     take_plan();
     tend_doors();
+    check_clients();
 
     std::erase_if(hub_.others, [](const auto& task) { return task->finished; });
     hub_.request_awaits_restore = has_request_awaiting_restore();
@@ -114,6 +116,12 @@ class Proxy::Loop {
     publish();
   }
 
+  void check_clients() {
+    if (clock_now() < next_client_check_) return;
+    next_client_check_ = clock_now() + between_client_checks;
+    for (const auto& [key, relay] : hub_.relays) relay->check_client();
+  }
+
   bool has_request_awaiting_restore() const {
     return std::ranges::any_of(hub_.relays, [](const auto& entry) {
       return !entry.second->finished && entry.second->has_request_and_awaits_restore();
@@ -126,7 +134,7 @@ class Proxy::Loop {
   }
 
   void publish() {
-    Progress progress{.resumed = hub_.plan.resuming};
+    Progress progress{.resumed = hub_.plan.resuming, .role_question = hub_.role_question};
     for (const auto& [endpoint, server] : hub_.plan.servers) {
       if (server.hold != 0) progress.drains[endpoint].hold = server.hold;
       if (server.survey != 0) progress.surveys[endpoint].number = server.survey;
@@ -226,6 +234,7 @@ class Proxy::Loop {
   std::list<Callback> doors_;  // for each listener
   Complaint about_doors_;
   bool stopped_ = false;
+  Time next_client_check_{};
   Hub hub_;
   std::list<std::unique_ptr<Arrival>> arrivals_;
 };

@@ -1,37 +1,36 @@
 #include "proxy/relay.hpp"
 
+#include <algorithm>
+
 namespace router::proxy {
 namespace {
 
-constexpr Duration to_read_the_rest = std::chrono::seconds(30);
+bool is_whole_request(const Piece& first) {
+  return first.type == 'Q' || first.type == 'F';
+}
 
-class Farewell final : public Task {
- public:
-  Farewell(Hub& hub, std::unique_ptr<Stream> stream) : hub_(hub), stream_(std::move(stream)) {
-    stream_->owner = this;
+// `input` begins with a request. True if further bytes follow that request.
+bool has_further_request(std::string_view input) {
+  const bool one_message = is_whole_request(*Framer().peek(input));
+  while (const auto piece = Framer().peek(input)) {
+    input.remove_prefix(piece->raw.size());
+    if (one_message || piece->type == 'S') return !input.empty();
   }
+  return false;
+}
 
-  void advance() override {
-    if (finished) return;
-    stream_->in.clear();
-    stream_->flush();
-    finished = stream_->out.empty() || stream_->in_handshake() || hub_.reached(deadline_);
-    if (finished) stream_.reset();
-  }
+std::string_view sql_of(const Piece& piece) {
+  if (!piece.first || (piece.type != 'Q' && piece.type != 'P')) return "";
+  return piece.type == 'Q' ? piece.body : piece.body.substr(piece.body.find('\0') + 1);
+}
 
- private:
-  Hub& hub_;
-  std::unique_ptr<Stream> stream_;
-  Time deadline_ = clock_now() + to_read_the_rest;
-};
+bool has_begin(std::string_view sql) {
+  return std::ranges::any_of(split(sql, ";"), [](const std::string& part) {
+    return has_verb(part, {"begin", "start"});
+  });
+}
 
 }  // namespace
-
-void say_farewell(Hub& hub, std::unique_ptr<Stream> stream) {
-  auto farewell = std::make_unique<Farewell>(hub, std::move(stream));
-  farewell->advance();
-  if (!farewell->finished) hub.others.push_back(std::move(farewell));
-}
 
 Relay::Relay(Hub& hub, Client client, Backend backend, Parameters reported)
     : hub_(hub),
@@ -39,6 +38,7 @@ Relay::Relay(Hub& hub, Client client, Backend backend, Parameters reported)
       backend_(std::move(backend)),
       conversation_(std::move(reported)) {
   client_.stream->owner = backend_.stream->owner = this;
+  client_.stream->reset_if_killed();
   surveyed_.number = survey();  // otherwise new sessions could keep a survey going for ever
 }
 
@@ -90,6 +90,8 @@ void Relay::step() {
     if (stage_ != Stage::relaying) return;
     move_.reset();
   }
+  const bool behind = move_ && move_->obstacle && move_->obstacle->reason == Reason::behind;
+  if (behind && (!may_stay() || hub_.reached(move_->next_try))) move_->obstacle.reset();
   if (discard_ == Discard::nothing) forward_requests();
   if (client_.stream->ended) return end("", "");
   if (move_ && order_ != Order::wait && conversation_.at_safe_point()) begin_capture();
@@ -98,6 +100,7 @@ void Relay::step() {
 void Relay::forward_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
     if (move_ && holds(piece)) return false;
+    if (cancelled_begin_) check_after_cancelled_begin(piece);
     conversation_.from_client(piece);
     surveyed_.snapshot.reset();
     leaves_ |= piece.type == 'X';
@@ -118,8 +121,9 @@ void Relay::cancel_held_request() {
   if (finished || !move_ || discard_ != Discard::nothing || !conversation_.at_safe_point()) return;
   try {
     const auto request = next_request();
-    if (!request) return;
-    discard_ = request->type == 'Q' || request->type == 'F' ? Discard::message : Discard::batch;
+    // Without a BEGIN, the next request would commit alone. The protocol lets a cancel have no effect.
+    if (!request || has_further_request(client_.stream->in)) return;
+    discard_ = is_whole_request(*request) ? Discard::message : Discard::batch;
     client_.stream->out +=
         error_message("ERROR", "57014", "canceling statement due to user request");
   } catch (const Refusal&) {
@@ -131,12 +135,25 @@ void Relay::cancel_held_request() {
 void Relay::discard_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
     if (discard_ == Discard::nothing) return false;
+    cancelled_begin_ |= has_begin(sql_of(piece));
     if (piece.last && (discard_ == Discard::message || piece.type == 'S')) {
       discard_ = Discard::nothing;
       client_.stream->out += message('Z', "I");
     }
     return true;
   });
+  // The client has sent these bytes before it could know the outcome of the cancelled request.
+  if (discard_ == Discard::nothing && !client_.stream->in.empty())
+    throw Obstacle(Reason::cancelled_begin);
+}
+
+// A statement can be on its way while its BEGIN is cancelled. Only a client that rolls back or begins
+// again shows that it expects no open transaction.
+void Relay::check_after_cancelled_begin(const Piece& piece) {
+  if (std::string_view("CHSX").find(piece.type) != std::string_view::npos) return;
+  if (!has_verb(sql_of(piece), {"begin", "start", "rollback", "abort"}))
+    throw Obstacle(Reason::cancelled_begin);
+  cancelled_begin_ = false;
 }
 
 void Relay::read_answers() {
@@ -158,6 +175,7 @@ void Relay::read_answers() {
 
   // Outside a hold, the client gets the server's own message.
   if (fatal && (!move_ || order_ == Order::go || fatal->code != "57P01")) {
+    if (conversation_.unanswered()) return end(fatal->code, fatal->text);
     client_.stream->out += last_words;
     end("", "");
   } else if (fatal || server.ended) {
@@ -227,9 +245,14 @@ void Relay::close(Reason reason, const std::string& detail) {
 
 void Relay::end(std::string_view code, const std::string& text) {
   finished = true;
-  if (!code.empty() && !conversation_.within_answer())
-    client_.stream->out += error_message("FATAL", code, text);
-  say_farewell(hub_, std::move(client_.stream));
+  const bool tells = !code.empty() && !conversation_.within_answer();
+  if (tells && conversation_.unanswered()) {
+    fail_and_say_farewell(
+        hub_, std::move(client_.stream), client_.framer, conversation_, code, text);
+  } else {
+    if (tells) client_.stream->out += error_message("FATAL", code, text);
+    say_farewell(hub_, std::move(client_.stream));
+  }
 
   // A request that is still in the buffer must not run after the client was told of the end.
   if (auto server = std::move(backend_.stream); server && (code.empty() || server->out.empty())) {

@@ -41,6 +41,11 @@ constexpr const char* identity_sql =
     "SELECT pg_catalog.encode("
     "pg_catalog.timestamptz_send(pg_catalog.pg_postmaster_start_time()), 'hex'), "
     "pg_catalog.current_setting('role'), session_user, current_user";
+// An asynchronous commit is visible before its WAL is written.
+constexpr const char* position_sql =
+    "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() "
+    "ELSE pg_catalog.pg_current_wal_insert_lsn() END OPERATOR(pg_catalog.-) "
+    "'0/0'::pg_catalog.pg_lsn";
 // A listed name with a dot belongs to an extension, and is not a custom parameter.
 constexpr const char* settings_sql =
     "SELECT name, setting, source FROM pg_catalog.pg_settings "
@@ -72,6 +77,10 @@ SELECT count(pg_advisory_lock{0}({1})) FROM generate_series(1, (SELECT max(n) FR
 constexpr const char* take_lock_sql =
     "SELECT pg_catalog.bool_and(pg_catalog.pg_try_advisory_lock{}({})) "
     "FROM pg_catalog.generate_series(1, $1::pg_catalog.int4)";
+// Parse and Describe read a statement's constants with the present settings, such as the time zone.
+// The client may use the statement only after a SET LOCAL. With this command, the server reads the
+// constants again at the next use, as it does after an ANALYZE.
+constexpr const char* discard_plans_sql = "DISCARD PLANS";
 constexpr const char* set_sql = "SELECT pg_catalog.set_config($1, $2, false)";
 
 std::string array_of(const Names& names) {
@@ -100,6 +109,13 @@ Names names_in(const Script::Table& table) {
   return found.names;
 }
 
+// On an empty page, the insert position lies behind the header, and a replica's position before it.
+std::uint64_t position_in(const Script::Table& table) {
+  constexpr std::uint64_t page_size = 8192, longest_page_header = 40;
+  const std::uint64_t position = std::stoull(table.at(0).at(0));
+  return position % page_size <= longest_page_header ? position - position % page_size : position;
+}
+
 Snapshot::Lock lock_of(const Script::Row& row) {
   const auto high = std::stoull(row.at(0)), low = std::stoull(row.at(1));
   return {row.at(2) == "1"
@@ -121,6 +137,18 @@ Snapshot::Statement statement_of(const Script::Row& row) {
 bool means_off(std::string value) {
   for (auto& c : value) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
   return value == "off" || value == "false" || value == "no" || value == "0";
+}
+
+// PostgreSQL crashes at a Describe of a FETCH whose cursor is gone, also through an EXECUTE. Neither
+// statement has columns of its own, so a move has nothing to compare.
+void describe_if_safe(std::string_view name, std::string_view sql, Script& script) {
+  if (!has_verb(sql, {"fetch", "execute"})) script.describe(name);
+}
+
+void describe_unnamed(const Snapshot& snapshot, Script& script) {
+  Reader fields(snapshot.unnamed);
+  fields.bytes(6);  // the header and the empty name
+  describe_if_safe("", fields.text(), script);
 }
 
 void prepare_again(const Snapshot::Statement& statement, Script& script) {
@@ -199,6 +227,7 @@ void Capture::ask_state() {
   script_.run(statements_sql, {Script::own_statement(), std::to_string(largest_state)});
   script_.run(channels_sql);
   script_.run(locks_sql);
+  script_.run(position_sql);
   script_.sync();
   script_.clean_up();
 }
@@ -209,6 +238,7 @@ void Capture::read_state(const Script::Batch& batch) {
   snapshot_.role = identity.at(1);
   snapshot_.session_user = identity.at(2);
   snapshot_.current_user = identity.at(3);
+  snapshot_.position = position_in(batch.tables.at(8));
   snapshot_.examined_names = names_;
   read_settings(batch.tables.at(1), batch.tables.at(3));
 
@@ -248,15 +278,18 @@ void Capture::ask_details() {
   // Describe locks the statement's tables.
   if (purpose_ == For::survey) script_.run(short_lock_wait_sql);
   for (const auto& statement : snapshot_.statements) {
-    script_.describe(statement.name);
+    describe_if_safe(statement.name, statement.sql, script_);
     // The text is the whole query of the client, of which a restore must run nothing else.
     if (statement.from_sql) script_.check_syntax(statement.sql);
   }
   script_.sync();
   if (!snapshot_.unnamed.empty()) {
     if (purpose_ == For::survey) script_.run(short_lock_wait_sql);
-    script_.describe("");
+    describe_unnamed(snapshot_, script_);
   }
+  script_.sync();
+
+  if (!snapshot_.statements.empty() || !snapshot_.unnamed.empty()) script_.run(discard_plans_sql);
   script_.sync();
 
   // The present role may not see all the settings that the session has made.
@@ -273,16 +306,14 @@ void Capture::read_details(const Script& answered) {
     if (purpose_ == For::survey && batch->error && batch->error->code == "55P03")
       throw Obstacle(Reason::busy);
 
-  const auto& shapes = succeeded(answered.batch(0), Reason::statement).shapes;
-  for (std::size_t at = 0; at < shapes.size(); ++at) snapshot_.statements.at(at).shape = shapes[at];
+  snapshot_.shapes = succeeded(answered.batch(0), Reason::statement).shapes;
 
   // Most clients never use their unnamed statement again, so its failure closes no session yet.
-  if (const auto& unnamed = answered.batch(1); unnamed.error || unnamed.shapes.empty())
-    snapshot_.unnamed.clear();
-  else
-    snapshot_.unnamed_shape = unnamed.shapes.front();
+  if (answered.batch(1).error) snapshot_.unnamed.clear();
+  snapshot_.unnamed_shapes = answered.batch(1).shapes;
 
-  const auto& hidden = succeeded(answered.batch(2), Reason::capture).tables;
+  succeeded(answered.batch(2), Reason::capture);
+  const auto& hidden = succeeded(answered.batch(3), Reason::capture).tables;
   if (!hidden.empty()) read_settings(hidden.back(), {});
 }
 
@@ -294,6 +325,17 @@ void Capture::ask_lock_counts() {
     script_.run(fmt::format(lock_count_sql, lock.suffix, lock.key));
   }
   script_.sync();
+}
+
+Script position_script() {
+  Script script;
+  script.run(position_sql);
+  script.sync();
+  return script;
+}
+
+bool has_caught_up(const Snapshot& snapshot, const Script& script) {
+  return position_in(succeeded(script.batch(0), Reason::restore).tables.at(0)) >= snapshot.position;
 }
 
 Script restore_script(const Snapshot& snapshot) {
@@ -312,7 +354,8 @@ Script restore_script(const Snapshot& snapshot) {
   script.sync();
 
   for (const auto& statement : snapshot.statements) prepare_again(statement, script);
-  for (const auto& statement : snapshot.statements) script.describe(statement.name);
+  for (const auto& statement : snapshot.statements)
+    describe_if_safe(statement.name, statement.sql, script);
   script.sync();
 
   for (const auto& lock : snapshot.locks)
@@ -321,8 +364,11 @@ Script restore_script(const Snapshot& snapshot) {
 
   if (!snapshot.unnamed.empty()) {
     script.parse(snapshot.unnamed);
-    script.describe("");
+    describe_unnamed(snapshot, script);
   }
+  script.sync();
+
+  if (!snapshot.statements.empty() || !snapshot.unnamed.empty()) script.run(discard_plans_sql);
   script.sync();
   return script;
 }
@@ -338,14 +384,14 @@ bool check_restore(const Snapshot& snapshot, const Script& script, const Paramet
       encoding == reported.end() || encoding->second != snapshot.encoding)
     throw Obstacle(Reason::restore, "the role or the encoding differs");
 
-  const auto& shapes = succeeded(script.batch(1), Reason::statement).shapes;
-  if (!std::ranges::equal(shapes, snapshot.statements, {}, {}, &Snapshot::Statement::shape))
+  if (succeeded(script.batch(1), Reason::statement).shapes != snapshot.shapes)
     throw Obstacle(Reason::statement);
   for (const auto& taken : succeeded(script.batch(2), Reason::advisory_lock).tables)
     if (taken.at(0).at(0) != "t") throw Obstacle(Reason::advisory_lock);
 
+  succeeded(script.batch(4), Reason::restore);
   const auto& unnamed = script.batch(3);
-  return !unnamed.error && unnamed.shapes == std::vector{snapshot.unnamed_shape};
+  return !snapshot.unnamed.empty() && !unnamed.error && unnamed.shapes == snapshot.unnamed_shapes;
 }
 
 }  // namespace router::proxy
