@@ -151,7 +151,10 @@ json::Value first_config(const json::Value& document, Reporter& report) {
     else
       report.error(path, std::move(violation.message));
   }
-  for (auto& adjusted : adjusted_settings(config))
+  // Settings such as silence_timeout need the synchronous mode that the leader will add.
+  auto expected = config;
+  if (parsed && !parsed->standby_cluster) add_replication_defaults(expected);
+  for (auto& adjusted : adjusted_settings(expected))
     report.warning("bootstrap.dcs." + adjusted.path, std::move(adjusted.message));
   // In the store, an unreadable value would switch failsafe mode off. Without the key it is on.
   if (const auto* failsafe = config.find("failsafe_mode"); failsafe && !parse_switch(*failsafe))
