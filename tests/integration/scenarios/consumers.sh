@@ -185,8 +185,8 @@ scenario_consumers() {
 # ---- single cases ----
 
 changes_in() { # changes_in NODE SLOT TEXT: true if the slot has a change with this text
-  gives t sql "$1" "set statement_timeout = '60s'; select count(*) > 0
-    from pg_logical_slot_get_changes('$2', null, null) where data like '%$3%'"
+  [ "$(sql "$1" "set statement_timeout = '60s'; select count(*) > 0
+    from pg_logical_slot_get_changes('$2', null, null) where data like '%$3%'")" = t ]
 }
 
 # A slot without the flag, a silent standby, a lost slot, and sync_replication_slots.
@@ -254,7 +254,7 @@ scenario_own_slots() {
 
   sql "$LEADER" "create table before_switchover as select 1"
   switch_over 0
-  check "the consumer continues" changes_in "$LEADER" capture before_switchover
+  check "the consumer continues" soon changes_in "$LEADER" capture before_switchover
   check "the demoted primary keeps only the ignored slot and its copy" soon gives "capture,scratch" \
     sql "$OLD" "select string_agg(slot_name, ',' order by slot_name) from pg_replication_slots
       where slot_name !~ '^n[0-9]'"
@@ -265,7 +265,8 @@ scenario_own_slots() {
   kill_node "$OLD"
   need "another node leads" soon new_leader "$OLD"
   node_start "$OLD"
-  check "the consumer continues again" changes_in "$LEADER" capture before_failover
+  # The agent may still be advancing the copy, and PostgreSQL then refuses the consumer.
+  check "the consumer continues again" soon changes_in "$LEADER" capture before_failover
   need "each node has the slot" soon all_have_capture 1
   check "the configuration does not list it" eval '! ctl_shows show-config capture'
 
