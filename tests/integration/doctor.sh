@@ -89,7 +89,7 @@ crowd=$!
 check "it finds max-connections" soon gets max-connections n1 'of the 47 connections'
 kill "$crowd"
 
-ctl edit-config -q --force -s "slots={$(printf 's%s: {type: physical},' {1..9})}"
+ctl edit-config -q --force -s "slots={$(printf 's%s: {type: physical},' {1..10})}"
 check "it finds too-few-slots" soon gets too-few-slots n1
 YAML="tags: {nostream: true}" add n2
 node_kill n2 HUP
