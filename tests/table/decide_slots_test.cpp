@@ -412,6 +412,12 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          c.node().slots["report"] = c.node().slots["barman"] = Lsn{1};
        },
        "n2 n3 drop:report"},
+      {"a leader drops such a slot although no observation has shown it yet",
+       [&](Case& c) {
+         leads(c);
+         c.memory.slots_planned.wanted.push_back({"report"});
+       },
+       "n2 n3 drop:report"},
       {"a leader drops the slot of a member that only its data directory lists",
        [&](Case& c) {
          leads(c);

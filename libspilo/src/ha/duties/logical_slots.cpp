@@ -103,8 +103,9 @@ Lsn restart_of_copy(const Situation& s, const LogicalSlot& copy) {
 
 // Whether a replica drops this copy, because an abandoned slot would fill the disks of all nodes.
 bool gives_up(const Situation& s, const LogicalSlot& copy) {
-  return !s.node->accepts_writes() && !s.lock_mine && !s.paused && !copy.lost && !copy.synced &&
-         crowds_disk(s, copy.restart) && !is_ignored_slot(s.config, copy);
+  if (s.node->accepts_writes() || s.lock_mine || s.paused) return false;
+  return !copy.lost && !copy.synced && crowds_disk(s, copy.restart) &&
+         !is_ignored_slot(s.config, copy);
 }
 
 // Whether this node drops a slot that it neither creates nor keeps as a copy. The slot would keep
@@ -176,10 +177,9 @@ std::vector<LogicalSlot> unlisted_slots(const Situation& s) {
   for (const auto& slot : s.node->logical_slots) {
     // PostgreSQL would copy such a slot, but any copy of the agent stops it: see postgres_copies().
     const bool promised = slot.failover && s.node->synchronizes_slots;
+    if (is_table_sync_slot(slot.name) || (is_ignored_slot(s.config, slot) && !promised)) continue;
     const bool is_being_created = slot.confirmed == Lsn{};
-    if (has_slot(s.config.logical_slots, slot.name) || was_listed(s, slot.name) ||
-        (is_ignored_slot(s.config, slot) && !promised) || is_table_sync_slot(slot.name) ||
-        is_being_created)
+    if (is_being_created || has_slot(s.config.logical_slots, slot.name) || was_listed(s, slot.name))
       continue;
     out.push_back(
         {.name = slot.name, .database = slot.database, .plugin = slot.plugin, .unlisted = true});

@@ -227,11 +227,15 @@ SlotPlan physical_slot_plan(const Situation& s) {
   if (keeps_foreign_slots(s)) {
     // Name the slots, so that no slot is dropped that a user creates after the last observation.
     next.drop_others = false;
+    if (s.config.ignore_all_slots) return next;
+    std::set<std::string> ours;
     for (const auto& [name, position] : s.node->slots)
-      if (std::ranges::count(next.wanted, name, &WantedSlot::name) == 0 &&
-          std::ranges::count(next.spared, name) == 0 && !s.config.ignore_all_slots &&
-          is_our_slot(s, name))
-        next.unused.push_back(name);
+      if (is_our_slot(s, name)) ours.insert(name);
+    // The last plan may have created a slot after that observation.
+    for (const auto& slot : s.mem.slots_planned.wanted) ours.insert(slot.name);
+    for (const auto& slot : next.wanted) ours.erase(slot.name);
+    for (const auto& name : next.spared) ours.erase(name);
+    next.unused.assign(ours.begin(), ours.end());
     return next;
   }
   // A deleted or restored `status` can lack an absent member that the leader still retains. So a

@@ -23,9 +23,8 @@ std::string missing_copies(const Situation& s) {
 }
 
 std::string delayed_copies(const Situation& s) {
-  if (!s.node->delays_replay || s.cluster == nullptr ||
-      copied_slots(s.config, s.cluster->status).empty() || s.standby != nullptr ||
-      !keeps_copies(s, s.id.node, s.id.tags))
+  if (!s.node->delays_replay || s.cluster == nullptr || s.standby != nullptr) return {};
+  if (copied_slots(s.config, s.cluster->status).empty() || !keeps_copies(s, s.id.node, s.id.tags))
     return {};
   return "this delayed replica keeps copies of logical slots, so its hot_standby_feedback holds "
          "back vacuum on the primary for the whole delay. Give it the tag nofailover";
