@@ -208,6 +208,7 @@ Async<void> PgController::Impl::rejoin_stopped(ha::Task task,
       co_return co_await repair(task, decision, problem, !has_silent_member(task, *facts));
     }
     if (!facts->local.was_in_recovery()) {
+      if (decision.parted) co_await unarchived_wal.make_room(decision.parted->at);
       auto recovered = co_await recover_single_user();
       if (recovered.has_error()) co_return recovered.error();
       continue;

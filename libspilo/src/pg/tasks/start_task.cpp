@@ -23,6 +23,9 @@ Async<void> PgController::Impl::start(ha::Task task) {
 
   auto restored = co_await finish_restore(task);
   if (restored.has_error()) co_return restored;
+  // With an upstream, only the rejoin knows which WAL belongs to the cluster's history.
+  if (task.upstream.conn_url.empty() && !data.mixed_files())
+    co_await unarchived_wal.make_room(std::nullopt);
   if (task.as_primary) {
     std::optional<Following> none;
     co_return co_await start_server(true, none, task.timeout);

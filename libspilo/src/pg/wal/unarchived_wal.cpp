@@ -12,6 +12,8 @@
 
 #include "base/files.hpp"
 #include "pg/base/command.hpp"
+#include "slots/slot_files.hpp"
+#include "wal/unneeded_wal.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -96,6 +98,33 @@ Async<void> UnarchivedWal::archive(TimePoint limit, std::string foreign) {
                   fmt::format("{}. The files are kept in {} until the archive takes them",
                               why,
                               places_.unarchived_dir()));
+}
+
+// Only a running primary archives, and only a checkpoint removes WAL. Both need a recovery first.
+boost::asio::awaitable<void> UnarchivedWal::make_room(std::optional<Lsn> parted) {
+  const auto data_dir = places_.data_dir();
+  const auto wal = data_dir + "/pg_wal";
+  const auto control = read_control_file(data_dir);
+  if (control.has_error() || control->was_in_recovery() || exists(data_dir + "/backup_label"))
+    co_return;
+  std::error_code unknown;
+  const std::uint64_t size = control->wal_segment_size;
+  if (std::filesystem::space(wal, unknown).available >= 3 * size) co_return;
+  const auto mode = co_await configuration_.in_files("archive_mode");
+  if (mode.has_error() || *mode == "off") co_return;
+
+  const auto end = std::min(control->redo, parted.value_or(control->redo));
+  const auto foreign = fmt::format("{:08X}{}", to_int(control->timeline), segment_with(end, size));
+  auto files = waiting_files(data_dir, foreign);
+  if (!files.empty()) {
+    say_(fmt::format("the disk is full: archiving {} WAL files", files.size()));
+    const auto archived = co_await archive_from(data_dir, std::move(files), clock_.now() + 1min);
+    if (co_await is_cancelled()) co_return;
+    if (archived.has_error()) log_.warning("the disk is full: {}", archived.error().text());
+  }
+  const auto first = segment_with(with_saved_slots(data_dir, end), size);
+  if (const int removed = remove_segments_before(wal, first, true); removed > 0)
+    log_.warning("the disk is full: removed {} WAL segments that the archive has", removed);
 }
 
 // PostgreSQL does not sync the files in archive_status, so a power failure loses the newest ones.

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -36,6 +37,9 @@ class UnarchivedWal {
   // segment that differs from the cluster's WAL. Empty: there is none. If the archive does not take
   // all files, copies the rest to Places::unarchived_dir(), and returns an error that says so.
   Async<void> archive(TimePoint limit, std::string foreign = "");
+  // For a crashed primary whose WAL has filled the disk, so that its recovery would fail. Archives the
+  // segments before its last checkpoint and before `parted`, and removes those that the archive has.
+  boost::asio::awaitable<void> make_room(std::optional<Lsn> parted);
   // For a former primary that is down. Marks its complete segments before `end` as waiting for the
   // archive, if they have no status file.
   Async<void> restore_status_files(LogPosition end, std::uint64_t segment_size);

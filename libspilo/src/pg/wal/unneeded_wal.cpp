@@ -34,7 +34,8 @@ constexpr const char* unsummarized_wal = R"(,
     (SELECT summarized_lsn FROM pg_get_wal_summarizer_state()
       WHERE current_setting('summarize_wal')::bool) - '0/0')";
 
-// Removes the segments before `first`, on any timeline. Returns their number.
+}  // namespace
+
 int remove_segments_before(const std::string& directory, const std::string& first, bool archives) {
   auto names = names_in(directory);
   std::ranges::sort(names);
@@ -52,8 +53,6 @@ int remove_segments_before(const std::string& directory, const std::string& firs
   }
   return removed;
 }
-
-}  // namespace
 
 void UnneededWal::note(const NodeView& view) {
   std::set<std::string> names;

@@ -15,6 +15,10 @@
 
 namespace spilo::pg {
 
+// Removes the segments before `first`, on any timeline, unless they wait for the archive. Returns their
+// number. `archives`: a segment must be marked as archived.
+int remove_segments_before(const std::string& directory, const std::string& first, bool archives);
+
 class UnneededWal {
  public:
   UnneededWal(
