@@ -136,13 +136,15 @@ const Backup& newest_usable(const RestoreOptions& options,
     refuse(source + " has no backup since its major upgrade; wait for that backup, or set " +
            options.names[BackupField::target_time] + " to a time before the upgrade");
   const auto* backup = time ? backup_before(catalog, *time) : &catalog.backups.back();
+  // Without an earlier backup, try one in its last second. PostgreSQL fails if the target is too early.
+  if (backup == nullptr) backup = backup_before(catalog, *time + 1s);
   if (backup == nullptr)
     refuse(fmt::format(
         "{} is {}, but the first backup in {} was complete at {}",
         options.names[BackupField::target_time],
         options.time,
         source,
-        utc_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop + 1)));
+        utc_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop)));
   return *backup;
 }
 

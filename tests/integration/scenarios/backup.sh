@@ -140,8 +140,9 @@ scenario_backup_tablespace() {
   rm -r "$WORK/space"
   mv "$WORK/space.n1" "$WORK/space"
   node_start n1
-  need "n1 leads again" soon leader_is n1
+  need "n1 leads again" soon gives f sql n1 "select pg_is_in_recovery()"
   need "a backup with the tablespace" backup_on n1 now --type incr
+  need "its last second is over" soon has_backups '.type == "incr" and .stop + 1 < now'
   PGOPTIONS="-c default_tablespace=space" drop_table n1 100
   table_comes_back "$MOMENT" 100
   check "the node keeps its table" gives 7 sql n1 "table kept"
