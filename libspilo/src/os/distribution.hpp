@@ -37,7 +37,7 @@ inline constexpr std::array distributions{
     Distribution{.id = "fedora",
                  .postgres_programs = "/usr/pgsql-{}/bin",
                  .postgres_home = "/var/lib/pgsql",
-                 .ca_bundle = "/etc/pki/tls/certs/ca-bundle.crt",
+                 .ca_bundle = "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
                  .install_command = "dnf install",
                  .postgres_package = "postgresql{}-server",
                  .etcd_package = "etcd",
