@@ -96,6 +96,24 @@ TEST_CASE("a member that can verify signatures never gets the password") {
   for (const auto& request : api.requests()) CHECK_FALSE(has(request.head, "Basic"));
 }
 
+TEST_CASE("--node sends no password without TLS, even if the node seems to know no signatures") {
+  CliWorld world;
+  std::string url;
+  StubApi api([&url](const StubApi::Request& request) -> std::pair<int, std::string> {
+    if (request.path == "/cluster")
+      return {200,
+              R"({"scope": "demo", "members": [{"name": "n1", "role": "leader", "api_url": ")" +
+                  url + R"("}]})"};
+    if (request.method == "GET") return {200, "{}"};
+    return {401, "not authenticated"};
+  });
+  url = api.url();
+  const auto ran = world.ctl({"--node", url, "reload", "demo", "n1", "--force"});
+  CHECK(ran.code != 0);
+  CHECK(has(ran.out + ran.err, "instead of --node"));
+  for (const auto& request : api.requests()) CHECK_FALSE(has(request.head, "Basic"));
+}
+
 TEST_CASE("a refusal for lack of a client certificate names the settings for it") {
   CliWorld world;
   StubApi api(answers(403, "client certificate required"));

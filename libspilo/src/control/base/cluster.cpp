@@ -85,6 +85,8 @@ Cluster::Cluster(Caller& caller, const Settings& settings, const std::string& sc
   if (!settings.node_url.empty()) {
     node_url_ = settings.node_url;
     if (node_url_.find("://") == std::string::npos) node_url_ = "http://" + node_url_;
+    node_is_verified_ =
+        node_url_.starts_with("https://") && settings.tls.verify && settings.tls.verify_host;
     where_ = "node " + node_url_;
     return;
   }
@@ -219,6 +221,7 @@ Async<Answer> Cluster::call(std::string api_url,
                        path == "/config";
   const auto known = proofs_.find(api_url);
   net::Proof proof = known == proofs_.end() ? net::Proof::signature : known->second;
+  bool withholds_password = false;
   if (logs_in && !member.empty()) {
     // Patroni's nodes ignore the header below. So compare the name before anything is changed.
     Result<Answer> self =
@@ -232,9 +235,12 @@ Async<Answer> Cluster::call(std::string api_url,
     refusal.status = 421;
     if (status.has_value()) refusal.body = codec::other_node(*status, member, Scope(scope_));
     if (!refusal.body.empty()) co_return std::move(refusal);
-    // Without a store, only the node itself can tell that it knows no signatures.
-    if (!store_ && status.has_value() && status->find_path("spilo.can_sign") == nullptr)
-      proof = net::Proof::password;
+    // Without a store, only the node itself can tell that it knows no signatures. But without TLS,
+    // any process can give that answer at the port of a stopped agent.
+    if (!store_ && status.has_value() && status->find_path("spilo.can_sign") == nullptr) {
+      withholds_password = !node_is_verified_ || !url->tls();
+      if (!withholds_password) proof = net::Proof::password;
+    }
   }
 
   const bool has_body = !body.empty();
@@ -265,6 +271,10 @@ Async<Answer> Cluster::call(std::string api_url,
   answer.reason = response->header("X-Spilo-Reason");
   const auto code = parse_reply_code(response->header(reply_code_header));
   answer.code = code ? *code : code_of_uncoded(answer);
+  if (withholds_password && answer.status == 401 && !login_.empty())
+    answer.body =
+        "this node knows no signatures, and --node sends a password only over verified HTTPS. Give "
+        "the store with -c FILE or -d URL instead of --node";
   if (changes && !answer.ok() && !may_be_done(answer) && answer.code != ReplyCode::failed)
     caller_.uncount_change();
   co_return std::move(answer);
@@ -409,8 +419,7 @@ Report refusal_of(Exit code, std::string text, const Answer& answer) {
     out.advice =
         "The node refuses this client. Set restapi.authentication on every node, and give spiloctl "
         "the same in the section `restapi` or `ctl`. A node without it admits only its own user "
-        "and "
-        "root, over 127.0.0.1.";
+        "and root, over 127.0.0.1.";
   return out;
 }
 

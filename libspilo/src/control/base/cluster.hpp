@@ -86,6 +86,7 @@ class Cluster {
   std::string settings_scope_;
   std::string where_;
   std::string node_url_;
+  bool node_is_verified_ = false;  // TLS shows that the answers come from `node_url_`
   net::Login login_;
   std::map<std::string, net::Proof> proofs_;  // by api_url, as last read from the store
   std::unique_ptr<dcs::Store> owned_;
