@@ -433,6 +433,19 @@ Async<Outcome> run_program(Clock& clock,
   co_return Outcome(status, kept.take());
 }
 
+Error script_failure(const Logger& log, const std::string& name, const Result<Outcome>& outcome) {
+  if (outcome.has_value()) {
+    const auto what = fmt::format("{} ended with {}", name, outcome->how());
+    log.warning("{}: {}", what, outcome->last_words());
+    return Error(errc::command_failed, what + "; the agent's log has its output");
+  }
+  const auto& error = outcome.error();
+  log.warning("{}: {}", name, error.detail());
+  if (error.is(errc::cancelled)) return Error(errc::cancelled, name);
+  return Error(error.is(errc::timed_out) ? errc::timed_out : errc::command_failed,
+               name + " has not run to its end; the agent's log has the reason");
+}
+
 Patience::Patience(Clock& clock, Duration first, Duration next, Duration limit)
     : clock_(clock), next_(next), limit_(clock.now() + limit), until_(clock.now() + first) {}
 
