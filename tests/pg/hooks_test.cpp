@@ -17,8 +17,9 @@ TEST_CASE("pre_promote decides whether a node is promoted, and before_stop runs 
   REQUIRE_OK(b.perform(ha::TaskKind::clone, source.a));
   const auto refused = b.perform(ha::TaskKind::promote);
   REQUIRE(refused.has_error());
-  CHECK(refused.error().text().find("pre_promote ended with exit status 1: not now") !=
-        std::string::npos);
+  CHECK(refused.error().text().find("pre_promote ended with exit status 1") != std::string::npos);
+  CHECK(refused.error().text().find("not now") == std::string::npos);
+  CHECK(b.logged.find("pre_promote ended with exit status 1: not now") != std::string::npos);
   CHECK(b.observe().role == Role::replica);
   CHECK(b.observe().running());
   REQUIRE_OK(b.stop());

@@ -73,7 +73,8 @@ TEST_CASE(
   again.upstream = source.a.as_upstream();
   const auto failed = b.perform(again);
   REQUIRE(failed.has_error());
-  CHECK(failed.error().text().find("no luck") != std::string::npos);
+  CHECK(failed.error().text().find("broken ended with exit status 3") != std::string::npos);
+  CHECK(failed.error().text().find("no luck") == std::string::npos);
   CHECK(b.observe().data_dir == NodeView::DataDir::initialized);
 
   // With `from_leader` the agent uses pg_basebackup, whatever methods are configured.

@@ -192,11 +192,16 @@ TEST_CASE("new cluster: accounts and passwords") {
 
   creation.options.post_bootstrap = "sh -c 'echo the dump is incomplete; exit 3'";
   CHECK(error_of(run(bench.io, creation.steps.run_post_bootstrap()))
-            .starts_with("post_bootstrap ended with exit status 3: the dump is incomplete"));
+            .starts_with("post_bootstrap ended with exit status 3; the agent's log has"));
+  CHECK(creation.has_logged("exit status 3: the dump is incomplete"));
+  // No shell runs the command, so its first word counts as the program.
+  creation.options.post_bootstrap = "KEY=seKret load";
+  CHECK(error_of(run(bench.io, creation.steps.run_post_bootstrap()))
+            .starts_with("post_bootstrap has not run to its end; the agent's log has"));
   // The next attempt finds the program of a killed agent by this variable.
   creation.options.post_bootstrap = "sh -c 'echo in $SPILO_WRITES_TO; exit 3'";
-  CHECK(error_of(run(bench.io, creation.steps.run_post_bootstrap()))
-            .find("in " + creation.places.data_dir()) != std::string::npos);
+  CHECK(run(bench.io, creation.steps.run_post_bootstrap()).has_error());
+  CHECK(creation.has_logged("3: in " + creation.places.data_dir()));
   write_text(creation.places.passfile(), pg::passfile_text(node.options));
   creation.options.post_bootstrap = "sh -c 'case \"$1\" in *secret*) exit 1;; esac; " +
                                     programs_directory() +

@@ -130,7 +130,7 @@ TEST_CASE(
   node.archives_by("case %f in *1) cp %p " + node.archive +
                    "/%f;; *) echo disk full; exit 7;; esac");
   CHECK(error_of(node.rescue())
-            .find("archive_command for " + segment(2) + " ended with exit status 7: disk full") !=
+            .find("archive_command for " + segment(2) + " ended with exit status 7; the agent") !=
         std::string::npos);
   CHECK(node.is_archived(segment(1)));
   const auto kept = node.options.data_dir + ".unarchived";

@@ -353,6 +353,8 @@ TEST_CASE("the server's log: the errors of the last start, wherever they are") {
   CHECK(log.words() == "FATAL:  no room");
   say("LOG:  starting PostgreSQL\nFATAL:  recovery_end_command \"KEY=1 x\": command not found\n");
   CHECK(log.words() == "FATAL:  recovery_end_command");
+  say("LOG:  starting PostgreSQL\nERROR: could not fetch s3://me:seKret@x\nFATAL:  no WAL\n");
+  CHECK(log.words() == "FATAL:  no WAL");
   // In another language, the refusals of clients must not hide the reason either.
   std::string german;
   for (int i = 0; i < 100; ++i) german += std::to_string(i) + " FATAL:  das System startet\n";

@@ -29,7 +29,7 @@ namespace {
 using namespace std::chrono_literals;
 using Role = RestoreOptions::Role;
 
-// Ends this program with an error. The agent shows the last line of the output as the reason.
+// Ends this program with an error. The agent logs the last lines of the output.
 [[noreturn]] void refuse(const std::string& sentence) {
   throw std::runtime_error(sentence);
 }

@@ -433,6 +433,26 @@ Async<Outcome> run_program(Clock& clock,
   co_return Outcome(status, kept.take());
 }
 
+Error script_failure(const Logger& log, const std::string& name, const Result<Outcome>& outcome) {
+  auto code = errc::command_failed;
+  std::string what = name + " has not run to its end";
+  std::string words;
+  if (outcome.has_value()) {
+    what = fmt::format("{} ended with {}", name, outcome->how());
+    words = outcome->last_words();
+  } else {
+    words = outcome.error().detail();
+    for (const auto kept : {errc::cancelled, errc::timed_out})
+      if (outcome.error().is(kept)) code = kept;
+  }
+  log.warning("{}: {}", what, words);
+
+  // This reason is harmless, and it keeps the next copy from filling the disk again.
+  if (const std::string full = std::strerror(ENOSPC); words.find(full) != words.npos)
+    what += ": " + full;
+  return Error(code, what + "; the agent's log has the details");
+}
+
 Patience::Patience(Clock& clock, Duration first, Duration next, Duration limit)
     : clock_(clock), next_(next), limit_(clock.now() + limit), until_(clock.now() + first) {}
 

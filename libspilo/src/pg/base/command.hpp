@@ -14,6 +14,7 @@
 #include <string_view>
 #include <vector>
 
+#include "spilo/core/log.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/ports/clock.hpp"
 
@@ -109,6 +110,10 @@ Async<Outcome> run_program(Clock& clock,
                            TimePoint deadline,
                            std::function<void(std::string_view)> on_output = {},
                            std::function<TimePoint(pid_t)> more_time = {});
+
+// Logs why a configured command has failed, and returns an error without the command's words and
+// output. Both can contain secrets, and each client of the REST interface sees the errors of tasks.
+Error script_failure(const Logger& log, const std::string& name, const Result<Outcome>& outcome);
 
 // The time limit for a program that copies data from another server. The program may run as long as
 // it makes progress. Signs of progress are new output, used processor time, or a wait for our disk.

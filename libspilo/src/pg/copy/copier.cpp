@@ -130,11 +130,7 @@ Async<void> Copier::run(DirectoryMethod method,
   const auto limit = std::min(patience.deadline(), quiet.deadline());
   const auto outcome = co_await run_program(clock_, command, limit, on_output, more_time);
   forget_hang();
-  if (outcome.has_error()) co_return outcome.error().in(method.name);
-  if (!outcome->ok())
-    co_return Error(
-        errc::command_failed,
-        fmt::format("{} ended with {}: {}", method.name, outcome->how(), outcome->last_words()));
+  if (outcome.has_error() || !outcome->ok()) co_return script_failure(log_, method.name, outcome);
   written = write_final_name(directory, places_);
   if (written.has_value() && configuration_.is_outside())
     written = write_final_name(configuration_.directory(), places_);

@@ -157,11 +157,8 @@ Async<void> NewCluster::run_post_bootstrap() {
   // expires or the agent stops.
   const auto outcome =
       co_await run_program(clock_, command, clock_.now() + std::chrono::hours(7 * 24));
-  if (outcome.has_error()) co_return outcome.error().in("post_bootstrap");
-  if (!outcome->ok())
-    co_return Error(
-        errc::command_failed,
-        fmt::format("post_bootstrap ended with {}: {}", outcome->how(), outcome->last_words()));
+  if (outcome.has_error() || !outcome->ok())
+    co_return script_failure(log_, "post_bootstrap", outcome);
   co_return Result<void>{};
 }
 

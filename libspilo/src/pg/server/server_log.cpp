@@ -50,6 +50,19 @@ std::string_view without_command(std::string_view line) {
   return line;
 }
 
+// Commands such as restore_command write to the log, too, and their output can contain secrets. A
+// text without any message in PostgreSQL's plain form stays whole, such as an error of the loader.
+std::string messages_of_server(std::string_view text) {
+  const bool has_messages = has(text, after_severity);
+  std::string out;
+  while (!text.empty()) {
+    const auto line = text.substr(0, text.find('\n'));
+    text.remove_prefix(std::min(line.size() + 1, text.size()));
+    if (!has_messages || has(line, after_severity)) out.append(without_command(line)) += '\n';
+  }
+  return out;
+}
+
 // Returns the lines that give the reason for a failure: about 800 characters. Of a log in another
 // language than English, these are the last lines. A repeated message counts once, because a long
 // start refuses many clients.
@@ -62,7 +75,7 @@ std::string telling_lines(std::string_view text) {
     text.remove_prefix(std::min(line.size() + 1, text.size()));
     const auto message = line.substr(has(line, after_severity) ? line.find(after_severity) : 0);
     if (!line.empty() && (!english || is_telling(line)) && messages.insert(message).second)
-      lines.push_back(without_command(line));
+      lines.push_back(line);
   }
   if (!english) std::ranges::reverse(lines);
   std::string chosen;
@@ -116,12 +129,13 @@ int ServerLog::open() {
 std::string ServerLog::words() const {
   const auto text = read_file(path());
   const bool silent = text.has_error() || text->size() <= begin_;
-  const auto own = silent ? std::string() : telling_lines(std::string_view(*text).substr(begin_));
+  const auto messages = messages_of_server(silent ? "" : std::string_view(*text).substr(begin_));
+  const auto own = telling_lines(messages);
   if (!has(own, "FATAL") && !has(own, "PANIC"))
     if (const auto collected = collected_words(); !collected.empty()) return collected;
   if (silent) return "nothing in " + path();
   if (!own.empty()) return own;
-  const Outcome words(0, text->substr(begin_));
+  const Outcome words(0, messages);
   return words.last_words();
 }
 
@@ -146,7 +160,7 @@ std::string ServerLog::collected_words() const {
   // The file can have messages of several starts. Only those of the latest start matter.
   const auto start = tail.rfind(start_mark);
   const auto begin = start == tail.npos ? 0 : tail.rfind('\n', start) + 1;
-  return telling_lines(std::string_view(tail).substr(begin));
+  return telling_lines(messages_of_server(std::string_view(tail).substr(begin)));
 }
 
 std::string ServerLog::current_file() const {

@@ -1,6 +1,4 @@
 // Runs scripts that operators have configured.
-#include <fmt/format.h>
-
 #include "impl.hpp"
 
 namespace spilo::pg {
@@ -35,11 +33,7 @@ Async<void> PgController::Impl::run_script(std::string name,
   say("running " + name);
   const std::function<void(std::string_view)> no_output;
   const auto outcome = co_await run_program(clock, command, first, no_output, more_time);
-  if (outcome.has_error()) co_return outcome.error().in(name);
-  if (!outcome->ok())
-    co_return Error(
-        errc::command_failed,
-        fmt::format("{} ended with {}: {}", name, outcome->how(), outcome->last_words()));
+  if (outcome.has_error() || !outcome->ok()) co_return script_failure(log, name, outcome);
   co_return Result<void>{};
 }
 

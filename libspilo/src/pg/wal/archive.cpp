@@ -43,7 +43,7 @@ Async<std::unique_ptr<std::istream>> Archive::open(std::string file, Duration li
   hangs_ = outcome.has_error() && outcome.error().is(errc::timed_out);
   std::unique_ptr<std::istream> found = std::make_unique<std::ifstream>(path, std::ios::binary);
   ::unlink(path.c_str());
-  if (hangs_) co_return outcome.error();
+  if (hangs_) co_return script_failure(log_, "restore_command for " + file, outcome);
   if (outcome.has_error() || !outcome->ok() || found->fail())
     co_return Error(errc::not_found, file);
   co_return std::move(found);

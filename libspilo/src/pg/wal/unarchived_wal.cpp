@@ -139,7 +139,8 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
   // each time.
   constexpr int refusals_max = 3;
   int refusals = 0;
-  Result<void> out;
+  std::string refused_file;
+  Outcome refusal;
   // PostgreSQL uses relative paths, but some programs accept them only for the data directory.
   const bool kept = directory != places_.data_dir();
   const auto wal = kept ? directory + "/pg_wal/" : std::string("pg_wal/");
@@ -155,7 +156,7 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
     command.working_directory = places_.data_dir();
     const auto outcome = co_await run_twice(clock_, command, limit);
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "archiving");
-    if (outcome.has_error()) co_return outcome.error();
+    if (outcome.has_error()) co_return script_failure(log_, "archive_command for " + file, outcome);
     const auto path = directory + "/pg_wal/archive_status/" + file;
     if (outcome->ok()) {
       refusals = 0;
@@ -164,14 +165,12 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
       if (kept) ::unlink((wal + file).c_str());
       continue;
     }
-    out = Error(errc::command_failed,
-                fmt::format("archive_command for {} ended with {}: {}",
-                            file,
-                            outcome->how(),
-                            outcome->last_words()));
+    refused_file = file;
+    refusal = *outcome;
     if (++refusals == refusals_max && !kept) break;
   }
-  co_return out;
+  if (refused_file.empty()) co_return Result<void>{};
+  co_return script_failure(log_, "archive_command for " + refused_file, refusal);
 }
 
 // Copies the files, because the server overwrites or removes its own ones. From then on, only the
