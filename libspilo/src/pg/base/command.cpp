@@ -434,16 +434,23 @@ Async<Outcome> run_program(Clock& clock,
 }
 
 Error script_failure(const Logger& log, const std::string& name, const Result<Outcome>& outcome) {
+  auto code = errc::command_failed;
+  std::string what = name + " has not run to its end";
+  std::string words;
   if (outcome.has_value()) {
-    const auto what = fmt::format("{} ended with {}", name, outcome->how());
-    log.warning("{}: {}", what, outcome->last_words());
-    return Error(errc::command_failed, what + "; the agent's log has its output");
+    what = fmt::format("{} ended with {}", name, outcome->how());
+    words = outcome->last_words();
+  } else {
+    words = outcome.error().detail();
+    for (const auto kept : {errc::cancelled, errc::timed_out})
+      if (outcome.error().is(kept)) code = kept;
   }
-  const auto& error = outcome.error();
-  log.warning("{}: {}", name, error.detail());
-  if (error.is(errc::cancelled)) return Error(errc::cancelled, name);
-  return Error(error.is(errc::timed_out) ? errc::timed_out : errc::command_failed,
-               name + " has not run to its end; the agent's log has the reason");
+  log.warning("{}: {}", what, words);
+
+  // This reason is harmless, and it keeps the next copy from filling the disk again.
+  if (const std::string full = std::strerror(ENOSPC); words.find(full) != words.npos)
+    what += ": " + full;
+  return Error(code, what + "; the agent's log has the details");
 }
 
 Patience::Patience(Clock& clock, Duration first, Duration next, Duration limit)
