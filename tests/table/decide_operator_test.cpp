@@ -501,6 +501,29 @@ TEST_CASE(
           {"callback on_role_change demoted"}}});
 }
 
+TEST_CASE("decide: a primary that resumes calls on_start, and then on_role_change") {
+  auto c = healthy();
+  c.i_lead();
+  c.memory.last_callback_role.clear();
+  c.facts.last_task = ha::FinishedTask{
+      .id = ha::TaskId{3}, .task = {.kind = TaskKind::start, .as_primary = true}, .finished = t0};
+  const auto callbacks = [&] {
+    auto decision = ha::decide(c.id, c.facts, c.memory);
+    c.memory = std::move(decision.memory);
+    std::string called;
+    for (const auto& effect : decision.effects)
+      if (const auto* call = std::get_if<ha::RunCallback>(&effect))
+        called += call->action + " " + call->role;
+    return called;
+  };
+  CHECK(callbacks() == "on_start primary");
+  CHECK(callbacks().empty());
+
+  c.facts.last_task->finished = t0 - 1s;
+  CHECK(callbacks() == "on_role_change primary");
+  CHECK(callbacks().empty());
+}
+
 TEST_CASE("books: a key that was deleted from the store is written again") {
   auto c = healthy();
   c.memory.published_session = c.facts.session;

@@ -4,6 +4,9 @@
 namespace spilo::ha {
 namespace {
 
+// The value of `last_callback_role` between on_start and on_role_change of a resumed primary.
+constexpr std::string_view resumed_role = "resumed";
+
 bool begins_reinitialization(const Effect& effect) {
   const auto* begun = std::get_if<StartTask>(&effect);
   return begun != nullptr && begun->task.force && begun->task.kind == TaskKind::rejoin;
@@ -24,6 +27,14 @@ void call_back(Plan& plan) {
     plan.effects.insert(exit, RunCallback{.action = action, .role = as});
     last = as;
   };
+  const auto& done = plan.f.last_task;
+  // A primary that resumes is not promoted, but a script may take an IP address only at
+  // on_role_change. That callback would kill on_start, so on_start first gets a second.
+  if (last == resumed_role) {
+    if (running && done && plan.waits_until(done->finished + 1s)) return;
+    last = "primary";
+    if (running && role == last) return say("on_role_change", role);
+  }
   // A reinitialization stops the server and then copies the data, which takes long. So call on_stop
   // now, not when the task has ended.
   if (running && !last.empty() && std::ranges::any_of(plan.effects, begins_reinitialization))
@@ -33,7 +44,6 @@ void call_back(Plan& plan) {
   const bool killed = plan.mem.killed_at != TimePoint{} && plan.node->down();
   if (killed && !last.empty()) say("on_stop", last);
   if (killed) server::forget_kill(plan.memory);
-  const auto& done = plan.f.last_task;
   if (!done || done->id == plan.mem.last_callback_task) {
     // If the server was running before the agent started, call on_start once.
     if (last.empty() && running) return say("on_start", role);
@@ -54,6 +64,11 @@ void call_back(Plan& plan) {
   const bool lost = done->failure && starts_server(done->task.kind) && plan.node->down();
   if (lost && last == "primary") return say("on_role_change", "demoted");
   if (done->failure && !(slow && running)) return;
+  if (running && last.empty() && done->task.kind == TaskKind::start && done->task.as_primary) {
+    say("on_start", role);
+    last = resumed_role;
+    return plan.wake_at(std::max<TimePoint>(plan.now + 1ms, done->finished + 1s));
+  }
   switch (done->task.kind) {
     case TaskKind::stop:
       if (!killed) say("on_stop", last.empty() ? role : last);
