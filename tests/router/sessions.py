@@ -312,26 +312,29 @@ def cancelled_begins(count: int) -> None:
     do("create_session_objects")
     begin, insert = query("BEGIN"), query("INSERT INTO games VALUES (1)")
     prepared_begin = execute("begin") + SYNC
-    clients = [prepared([parse("begin", "BEGIN")]) for _ in range(5)]
-    simple, extended, late, unfinished, patient = clients
+    clients = [prepared([parse("begin", "BEGIN")]) for _ in range(7)]
+    simple, extended, late, unfinished, patient, late_prepared, patient_prepared = clients
     do("begin_hold 60000")
     requests = begin + insert, prepared_begin + insert, begin, execute("begin"), begin
+    requests += prepared_begin, prepared_begin
     for client, request in zip(clients, requests):
         client.send(request)
-    do("await_waiting 5")
+    do("await_waiting 7")
     for client in clients:
         client.cancel()
     late.send(insert)
+    late_prepared.send(insert)
     unfinished.send(SYNC + insert)
     do("end_session holder")
 
     for client in simple, extended:
         expect([client.results(), client.results(), client.ask("ROLLBACK")], [[], [], ""])
-    for client in late, unfinished:
+    for client in late, late_prepared, unfinished:
         expect((client.results(), outcome(client.results)[:5]), (["57014"], "57P01"))
-    expect(patient.results(), ["57014"])
-    expect((patient.ask("BEGIN"), patient.ask("SELECT count(*) FROM games")), ("", "0"))
-    patient.close()
+    for client, again in (patient, "BEGIN"), (patient_prepared, execute("begin")):
+        expect(client.results(), ["57014"])
+        expect((client.ask(again), client.ask("SELECT count(*) FROM games")), ("", "0"))
+        client.close()
 
 
 def logins(count: int) -> None:

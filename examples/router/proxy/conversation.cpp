@@ -61,6 +61,7 @@ void Conversation::begin_request(const Piece& piece) {
     case 'P':
       ++unconfirmed_;
       parsed_name_ = statement_name(fields);
+      parses_begin_ = has_verb(fields.rest(), {"begin", "start"});
       if (parsed_name_.empty()) set_unnamed(Unnamed::copied);
       break;
     case 'B':
@@ -106,18 +107,22 @@ void Conversation::read_sql(const Piece& piece) {
 
   const auto parameters = std::exchange(found_.name_parameters, {});
   const bool follows = std::exchange(found_.follows_insert, false);
+  const bool is_notable = (follows || parses_begin_) && statements_.size() < most_names / 2;
   if (!prepares) {
     // The parameter belongs to a PREPARE or to a function, so no Bind shows its value.
     for (const auto& [number, lasts] : parameters)
       if (lasts) found_.obstacle = Reason::computed_name;
   } else if (!parameters.empty() && statements_.size() >= most_names) {
     found_.obstacle = Reason::too_large;
-  } else if (!parameters.empty() || (follows && statements_.size() < most_names / 2)) {
+  } else if (!parameters.empty() || is_notable) {
     // If the name is taken, the server keeps the earlier statement.
     auto& statement = statements_[parsed_name_];
     if (std::exchange(statement.closing, false)) statement.name_parameters.clear();
     for (const auto& [number, lasts] : parameters) statement.name_parameters[number] |= lasts;
     statement.follows_insert = follows;
+    statement.begins = parses_begin_;
+  } else if (const auto reused = statements_.find(parsed_name_); reused != statements_.end()) {
+    reused->second.begins = parses_begin_;
   }
 }
 
@@ -249,6 +254,14 @@ bool Conversation::follows_insert(const Piece& piece) const {
   Findings findings;
   if (piece.type == 'Q' || piece.type == 'P') Lexer().feed(piece.body, true, findings);
   return findings.follows_insert;
+}
+
+bool Conversation::binds_begin(const Piece& piece) const {
+  if (!piece.first || piece.type != 'B') return false;
+  Reader fields(piece.body);
+  fields.text();
+  const auto statement = statements_.find(statement_name(fields));
+  return statement != statements_.end() && statement->second.begins;
 }
 
 void Conversation::moved(Parameters reported, const Names& names, bool with_unnamed_statement) {

@@ -29,6 +29,8 @@ class Conversation {
   // has answered the earlier requests.
   bool must_wait(const Piece& piece) const;
   bool follows_insert(const Piece& piece) const;
+  // True for the Bind of a statement that begins a transaction.
+  bool binds_begin(const Piece& piece) const;
 
   // The answers of a server at which each open request fails with this message.
   struct Failures {
@@ -51,6 +53,7 @@ class Conversation {
   struct Statement {
     std::map<std::size_t, bool> name_parameters;
     bool follows_insert = false;
+    bool begins = false;
     bool closing = false;
   };
 
@@ -76,6 +79,7 @@ class Conversation {
   Lexer lexer_;
   Findings found_;
   std::string parsed_name_;
+  bool parses_begin_ = false;
   std::map<std::string, Statement, std::less<>> statements_;  // only those with findings
   Unnamed unnamed_ = Unnamed::none;
   std::string parse_;

@@ -135,7 +135,7 @@ void Relay::cancel_held_request() {
 void Relay::discard_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
     if (discard_ == Discard::nothing) return false;
-    cancelled_begin_ |= has_begin(sql_of(piece));
+    cancelled_begin_ |= has_begin(sql_of(piece)) || conversation_.binds_begin(piece);
     if (piece.last && (discard_ == Discard::message || piece.type == 'S')) {
       discard_ = Discard::nothing;
       client_.stream->out += message('Z', "I");
@@ -151,7 +151,8 @@ void Relay::discard_requests() {
 // again shows that it expects no open transaction.
 void Relay::check_after_cancelled_begin(const Piece& piece) {
   if (std::string_view("CHSX").find(piece.type) != std::string_view::npos) return;
-  if (!has_verb(sql_of(piece), {"begin", "start", "rollback", "abort"}))
+  if (!has_verb(sql_of(piece), {"begin", "start", "rollback", "abort"}) &&
+      !conversation_.binds_begin(piece))
     throw Obstacle(Reason::cancelled_begin);
   cancelled_begin_ = false;
 }
