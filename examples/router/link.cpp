@@ -26,9 +26,9 @@ constexpr const char* digest_of_logins =
     "SELECT sha256(textsend(concat(array_agg(l ORDER BY username)))) FROM ({}) l";
 constexpr const char* admitted_logins = "SELECT username, secret FROM spilo.logins()";
 constexpr const char* refused_logins = "SELECT username, '' AS secret FROM spilo.refused_roles()";
-// An agent of release 0.4 does not create this table.
+// An agent of release 0.4 does not create this table, so it can appear while a link is open.
 constexpr const char* has_served_table =
-    "has_table_privilege(to_regclass('spilo.served'), 'UPDATE')";
+    "SELECT has_table_privilege(to_regclass('spilo.served'), 'UPDATE')";
 constexpr const char* last_served =
     "SELECT encode(timestamptz_send(server_start), 'hex') FROM spilo.served";
 constexpr const char* note_serving =
@@ -180,9 +180,8 @@ class Link::Observer {
     report_.resumption = ++resumptions;
     bool listening = false, active = false;
     std::optional<std::int64_t> earlier;
-    const auto facts =
-        session.query(fmt::format("{}, {}", proxy::connection_limit_sql, has_served_table)).at(0);
-    report_.connection_limit = std::atol(facts.at(0).c_str());
+    report_.connection_limit =
+        std::atol(session.query(proxy::connection_limit_sql).at(0).at(0).c_str());
     const auto question = fmt::format(
         "SELECT {}{}, {}", is_lock_free(Lock::hold), and_state, is_lock_free(Lock::survey));
     while (!orders_.closed) {
@@ -196,7 +195,7 @@ class Link::Observer {
         continue;  // a hold may have begun before this
       }
       if (!standby && !active && orders_.resumed == report_.resumption) {
-        become_active(session, facts.at(1) == "t");
+        become_active(session);
         active = true;
         continue;  // the same
       }
@@ -240,7 +239,8 @@ class Link::Observer {
 
   // This router's sessions have their locks and channels again. Those of the other routers get a
   // moment to do the same.
-  void become_active(Session& session, bool has_table) {
+  void become_active(Session& session) {
+    const bool has_table = session.query(has_served_table).at(0).at(0) == "t";
     report_.overtaken = holders_of(Lock::active, session) > 0;
     report_.served = has_table ? ask_served(last_served, session) : "";
     take_lock(Lock::present, session);
