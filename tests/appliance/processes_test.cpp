@@ -23,6 +23,7 @@
 #include "common/backup/backup_keeper.hpp"
 #include "common/backup/restore.hpp"
 #include "common/backup/tools.hpp"
+#include "common/backup/wal.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
 
@@ -288,6 +289,23 @@ TEST_CASE("appliance: the stanza follows an upgrade of the data, and no other cl
   CHECK(becomes_true([&] { return scripts.text("log").find(sentence) != std::string::npos; }));
   CHECK(scripts.text("done") == (upgraded ? "3\n" : ""));
   CHECK(had_system_id(server.data_dir, "8"));
+}
+
+TEST_CASE("appliance: a clone to a time replays only the WAL in which it has sought its end") {
+  const Scripts scripts;
+  scripts.add("pgbackrest", R"(case " $* " in
+  *' info '*) echo '[{"db":[{"id":1,"system-id":7,"version":"15"}],"status":{"code":0},"backup":[
+    {"label":"b","timestamp":{"stop":2},"archive":{"start":"000000010000000000000001"}}]}]' | tr -d '\n' ;;
+  *' repo-ls '*) echo '{"archive.info":{},"15-1/000000010000000000000001-a":{}'"$(cat $here/new)}" ;;
+  *' restore '*) echo ',"15-1/000000010000000000000002-b":{}' >$here/new ;;
+esac)");
+  const auto config = scripts.directory + "/source";
+  REQUIRE(write_private(scripts.directory + "/new", ""));
+  const auto restored =
+      restore_with(scripts, {"--config=" + config, "--datadir=d", "--time=1970-01-02 00:00:00+00"});
+  INFO(restored.log);
+  CHECK(restored.status == 0);
+  CHECK(read_text(RecoveryFiles(config).last) == "000000010000000000000002");
 }
 
 TEST_CASE("appliance: a backup from before an upgrade serves only for a moment before it") {

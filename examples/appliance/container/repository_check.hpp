@@ -8,9 +8,8 @@
 
 namespace appliance {
 
-// Checks that this node can read the repository, and write to a directory.
-// Returns an empty text, or an error
-// message that begins with the name of the variable that has the wrong value. If the cluster
+// Checks that this node can read the repository, and write to a directory. Returns an empty text, or
+// an error message that begins with the name of the variable that has the wrong value. If the cluster
 // exists, a repository that fails gives only a warning in the log, whose format `json` selects: the
 // node can copy the leader.
 //

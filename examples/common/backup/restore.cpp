@@ -19,6 +19,7 @@
 #include "common/backup/tools.hpp"
 #include "common/backup/wal.hpp"
 #include "common/postgres/data_directory.hpp"
+#include "common/system/files.hpp"
 #include "common/system/lookup.hpp"
 #include "config/archiving.hpp"
 #include "spilo/core/ids.hpp"
@@ -306,6 +307,19 @@ void clone_from_walg(const RestoreOptions& options) {
   add_recovery_settings(directory, settings);
 }
 
+// The WAL with the target may have arrived during the copy. The recovery must not read still later WAL,
+// in which pin_recovery_target() has not searched.
+void end_at_present_wal(const RestoreOptions& options, RestorePlan& plan) {
+  if (plan.archive.directory.empty()) return;
+  auto present = list_archive(options.config, plan.route.backup.version);
+  if (!present) refuse(present.error().detail());
+  present->histories = std::move(plan.archive.histories);
+  plan.archive = std::move(*present);
+  const auto file = RecoveryFiles(options.config).last;
+  if (!write_private(file, last_segment(plan.archive, plan.route.timeline)))
+    refuse(file + " can't be written");
+}
+
 void restore_clone(const RestoreOptions& options) {
   if (options.unclear)
     refuse(fmt::format(
@@ -318,7 +332,7 @@ void restore_clone(const RestoreOptions& options) {
   if (catalog.backups.empty() && catalog.earlier.empty() && !options.walg.empty())
     return clone_from_walg(options);
 
-  const auto plan = plan_with(options, catalog);
+  auto plan = plan_with(options, catalog);
   const auto& route = plan.route;
   const auto& backup = route.backup;
   if (!options.majors.empty() && !backup.version.empty() &&
@@ -336,6 +350,7 @@ void restore_clone(const RestoreOptions& options) {
   arguments.emplace_back("restore");
   if (!run_visibly(pgbackrest(options.config, arguments, true)))
     refuse("pgBackRest could not restore the backup " + backup.label);
+  end_at_present_wal(options, plan);
   pin_recovery_target(options, plan);
 }
 
