@@ -7,8 +7,8 @@ x-service: &service
   logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}}
 
 x-etcd-files:
-  - &etcd-certificate ${SECRETS_DIRECTORY:-./secrets}/etcd.crt:/run/etcd.crt:ro
-  - &etcd-key ${SECRETS_DIRECTORY:-./secrets}/etcd.key:/run/etcd.key:ro
+  - &etcd-certificate ${SECRETS_DIRECTORY:?run secrets.sh first}/etcd.crt:/run/etcd.crt:ro
+  - &etcd-key ${SECRETS_DIRECTORY:?run secrets.sh first}/etcd.key:/run/etcd.key:ro
 
 x-node: &node
   <<: *service

@@ -16,8 +16,15 @@ add() { [ -n "$(value "$1")" ] || echo "$1=$2" >>.env; }
 # docker-compose 1 refuses the project's name in compose.yaml.
 add COMPOSE_PROJECT_NAME spilo
 project=$(value COMPOSE_PROJECT_NAME)
-volumes=$(docker volume ls -q 2>/dev/null) ||
-  echo "docker does not answer. If a cluster has run here before, write its passwords into .env." >&2
+if ! volumes=$(docker volume ls -q 2>&1); then
+  if [[ ${volumes,,} = *"permission denied"* ]]; then
+    echo "docker refuses this user, so the script can't look for an existing cluster." \
+      "Run it as the user that runs Compose." >&2
+    exit 1
+  fi
+  volumes=$(podman volume ls -q 2>/dev/null) ||
+    echo "docker does not answer. If a cluster has run here before, write its passwords into .env." >&2
+fi
 
 if ! grep -qx "${project}_n[123]" <<<"$volumes"; then
   add COMPOSE_PROFILES router
@@ -45,4 +52,6 @@ if [ ! -s secrets/etcd.crt ]; then
     -keyout secrets/etcd.key -out secrets/etcd.crt 2>&1) || { echo "$said" >&2; exit 1; }
 fi
 chmod 644 secrets/etcd.{key,crt}
+# Compose refuses to start without this line. It would create directories for missing files.
+add SECRETS_DIRECTORY ./secrets
 echo "The passwords are in $PWD/.env. Keep a copy of this file."

@@ -6,8 +6,8 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'echo "FAILED in line $LINENO: $BASH_COMMAND" >&2' ERR
 cd "$work"
-mkdir bin new other old
-printf '#!/bin/sh\necho "$VOLUMES"\n' >bin/docker
+mkdir bin new other old denied
+printf '#!/bin/sh\necho "$VOLUMES"\nexit "${STATUS:-0}"\n' >bin/docker
 chmod +x bin/docker
 secrets() { env -i PATH="$work/bin:$PATH" "${@:2}" "$script" "$1"; } # secrets DIRECTORY VARIABLE=VALUE…
 
@@ -29,5 +29,10 @@ PGPASSWORD_SUPERUSER=mine
 ROUTER_PASSWORD=r
 PGPASSWORD_STANDBY=change-me-too
 ROUTER_POOLING=true
+SECRETS_DIRECTORY=./secrets
 END
+
+echo "a user who can't list the volumes gets no new passwords"
+if secrets denied VOLUMES='Got permission denied' STATUS=1; then false; fi
+if grep PASSWORD denied/.env; then false; fi
 if grep -E 'PASSWORD[A-Z_]*:-[^}]' "${script%/*}/compose.yaml"; then false; fi
