@@ -227,8 +227,9 @@ void Directory::save(bool dry_run) {
     fmt::print(stderr, "warning: {}\n", warning);
   if (former_databases_ > 2 && cluster.addresses(&Machine::postgres).size() == 2)
     fmt::print(
-        "In strict mode, commits now wait whenever the only standby is down. When the removed "
-        "machine is off, end strict mode:\n  {}\n",
+        "Switch the removed machine off first: `install` then ends the default strict mode. If "
+        "you or an earlier release have set strict mode, commits wait whenever the only standby "
+        "is down. End it with:\n  {}\n",
         spilo::end_of_strict_mode);
   if (dry_run) return fmt::print("This was a dry run: nothing was changed.\n");
 

@@ -77,6 +77,26 @@ void check_trust(Objections& out, const Installation& installation) {
         fmt::join(behind, ", "));
 }
 
+// The leader can't tell a removed machine from a lost one, so it never ends the strict mode that it
+// has switched on. Call this before the record changes, so that a repetition does it, too.
+void end_default_strict_mode(const Installation& installation) {
+  const auto& bundle = installation.bundle;
+  const auto& last = installation.last;
+  if (!bundle.machine.postgres || bundle.nodes.size() > 2 || !last || last->nodes.empty() ||
+      last->nodes == bundle.nodes)
+    return;
+
+  const auto file = node_path(bundle.machine.name);
+  std::string problem;
+  const auto config = json_of({"spiloctl", "-c", file, "show-config", "-f", "json"}, problem);
+  if (!config.get_bool("strict_by_default")) return;
+
+  const auto outcome = run_as_postgres(
+      {"spiloctl", "-c", file, "edit-config", "--force", "-s", "synchronous_mode_strict=null"});
+  if (!outcome.ok()) fail("can't end strict mode: {}. Repeat this command", outcome.words());
+  fmt::print("Ended strict mode, because fewer than three database machines are left.\n");
+}
+
 bool leads_or_streams(const Machine& machine) {
   std::string problem;
   for (const auto& row : listed_members(node_path(machine.name), problem).value_or(Array{})) {
@@ -149,6 +169,7 @@ bool install(const InstallOptions& options, bool dry_run) {
     return true;
   }
 
+  if (is_live) end_default_strict_mode(installation);
   installation.write_files();
   etcd.prepare();
   apply_steps(steps);

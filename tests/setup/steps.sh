@@ -430,6 +430,23 @@ step_growth() {
   install_on 1 | grep -x 'start   spilo-etcd.service'
 }
 
+# The database machine n6 is removed, so that two are left. A machine with etcd alone takes its place.
+step_shrinking() {
+  soon has_setting 'strict_by_default: true'
+  setup add demo --etcd-only w=10.0.0.7
+  new_machine 7 w
+  install_all
+  soon etcd_is 1 5 6 7
+
+  lose_machine 6
+  nodes=2
+  healthy
+  setup remove demo n6
+  install_all
+  ctl show-config >config
+  ! grep synchronous_mode_strict config || die "two machines are still in strict mode"
+}
+
 step_restore() {
   local time n rescue=/var/lib/postgresql/rescue
   n=$(leader)
