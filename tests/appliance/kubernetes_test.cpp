@@ -73,6 +73,14 @@ TEST_CASE("appliance: KUBERNETES_USE_CONFIGMAPS=false chooses ConfigMaps, with a
   CHECK(spilo::json::dump(*made.document.find_path("kubernetes.use_endpoints")) == "false");
 }
 
+TEST_CASE("appliance: under the Zalando operator, synchronous_mode is a boolean") {
+  const char* key = "bootstrap.dcs.synchronous_mode";
+  const auto made = in_pod({{"HUMAN_ROLE", "zalandos"}, {"PGPORT", "5432"}});
+  REQUIRE(made.document.find_path(key) != nullptr);
+  CHECK(spilo::json::dump(*made.document.find_path(key)) == "true");
+  CHECK(in_pod({}).document.find_path(key) == nullptr);
+}
+
 TEST_CASE("appliance: clusters of one name in two namespaces have their own backups") {
   const auto address = [](const char* name_space) {
     return in_pod({{"BACKUP_DIRECTORY", "/b"}, {"POD_NAMESPACE", name_space}}).backups.own.address;

@@ -38,10 +38,10 @@ operate() { # operate CONFIGMAPS
 
   say "reads"
   await 60 shows acid-0 /cluster '[.members[] | [.name, .role, .state, .timeline, .lag]] ==
-    [["acid-0", "leader", "running", 1, null], ["acid-1", "quorum_standby", "streaming", 1, 0]]'
+    [["acid-0", "leader", "running", 1, null], ["acid-1", "sync_standby", "streaming", 1, 0]]'
   shows acid-0 /patroni '.state == "running" and .server_version > 130000 and (.cluster_unlocked | not) and
     (.patroni.version | test("^[0-9]+(\\.[0-9]+){2}$") and (split(".") | map(tonumber)) >= [3, 0, 4])'
-  shows acid-0 /config '.postgresql.parameters.max_connections == "110"'
+  shows acid-0 /config '.postgresql.parameters.max_connections == "110" and .synchronous_mode == true'
 
   say "a parameter that needs a restart"
   rest acid-0 PATCH /config '{"postgresql": {"parameters": {"max_connections": "120"}}, "standby_cluster": null}'
@@ -52,7 +52,7 @@ operate() { # operate CONFIGMAPS
   await 60 service_says acid "SHOW max_connections" 120
 
   say "switchover"
-  await 60 shows acid-0 /cluster '.members[1] | .state == "streaming" and .role == "quorum_standby"'
+  await 60 shows acid-0 /cluster '.members[1] | .state == "streaming" and .role == "sync_standby"'
   rest acid-0 POST /switchover '{"leader": "acid-0", "member": "acid-1", "scheduled_at": ""}'
   await 60 has_roles acid-1 acid-0
   await 60 is_served_by acid acid-1

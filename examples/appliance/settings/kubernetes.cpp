@@ -56,6 +56,9 @@ void set_kubernetes(Draft& draft) {
                                "KUBERNETES_STANDBY_LEADER_LABEL_VALUE",
                                "KUBERNETES_BOOTSTRAP_LABELS"})
     set_kubernetes_key(draft, variable);
+  // The Zalando operator always sets HUMAN_ROLE. It can't read a configuration that has `quorum`.
+  if (draft.given("HUMAN_ROLE") != nullptr)
+    draft.set("bootstrap.dcs.synchronous_mode", true, by_default);
   // The Spilo image takes any value for true. With another meaning, a cluster that changes its image
   // would have two locks.
   constexpr const char* configmaps = "KUBERNETES_USE_CONFIGMAPS";
