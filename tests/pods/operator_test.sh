@@ -43,6 +43,10 @@ operate() { # operate CONFIGMAPS
     (.patroni.version | test("^[0-9]+(\\.[0-9]+){2}$") and (split(".") | map(tonumber)) >= [3, 0, 4])'
   shows acid-0 /config '.postgresql.parameters.max_connections == "110" and .synchronous_mode == true'
 
+  say "a cluster without a mode, as from an earlier image, gets a boolean, too"
+  rest acid-0 PATCH /config '{"synchronous_mode": null, "loop_wait": 1}'
+  await 60 shows acid-0 /config '.loop_wait == 1 and .synchronous_mode == true'
+
   say "a parameter that needs a restart"
   rest acid-0 PATCH /config '{"postgresql": {"parameters": {"max_connections": "120"}}, "standby_cluster": null}'
   for pod in acid-1 acid-0; do

@@ -56,6 +56,9 @@ void add_defaults(const Situation& s, json::Value& document) {
       electable_standbys(s) == 0)
     return;
 
+  // Tools such as the Zalando operator can read only a boolean.
+  if (s.id.avoids_quorum && !has_setting(document, "synchronous_mode"))
+    document.set("synchronous_mode", true);
   add_replication_defaults(document);
   const bool has_voter = s.synchronous && leads_sync && !s.cluster->sync.voters.empty();
   if (has_voter && !s.config.synchronous_mode_strict && electable_standbys(s) >= 2)
