@@ -347,15 +347,19 @@ Passwords Directory::passwords() const {
   return parse_passwords(required_source(passwords_source), path_ + passwords_source);
 }
 
-Value Directory::node_of(const Machine& machine, Words* evadable_rules) const {
+Value Directory::node_of(const Machine& machine) const {
   const auto generated = node_document(cluster, machine, passwords());
   auto node = generated;
   for (const auto& name : Words{settings_source, machine_settings_source(machine.name)})
     apply_settings(cluster, node, settings_in(name), path_ + name);
   if (!cluster.user_rules_first) return node;
 
-  const auto missing = repeat_rejections(node, generated);
-  if (evadable_rules != nullptr) *evadable_rules = missing;
+  if (const auto missing = repeat_rejections(node, generated); !missing.empty())
+    fail(
+        "the settings of {}: pg_hba sees only the router's address, so the router's clients could "
+        "evade '{}'. Write the rules for them into router.access",
+        machine.name,
+        missing.front());
   return node;
 }
 
@@ -400,15 +404,7 @@ Bundle Directory::bundle_of(const Machine& machine) const {
   }
   if (!machine.postgres) return out;
 
-  Words evadable_rules;
-  const auto node = node_of(machine, &evadable_rules);
-  for (const auto& rule : evadable_rules)
-    fmt::print(
-        stderr,
-        "warning: the settings of {}: pg_hba sees only the router's address, so the router's "
-        "clients can evade '{}'. Write rules for them into router.access\n",
-        machine.name,
-        rule);
+  const auto node = node_of(machine);
   if (namespace_in(node) != cluster.name_space)
     fail("the settings of {} change `namespace`, which would make a second cluster. Undo that",
          machine.name);

@@ -55,7 +55,7 @@ class Directory {
   std::map<std::string, Value> all_settings() const;  // by the path of their file
   std::string connection() const;
   Passwords passwords() const;
-  Value node_of(const Machine& machine, Words* evadable_rules = nullptr) const;
+  Value node_of(const Machine& machine) const;
   Value first_node() const;
   Value app_router_of_nodes() const;
   Bundle bundle_of(const Machine& machine) const;

@@ -184,7 +184,6 @@ postgresql:
   - hostssl all contractor 10.9.0.0/16 reject
   - hostssl all all 10.0.0.0/8 scram-sha-256
   - hostssl all +staff 172.16.0.0/12 ldap ldapbindpasswd=seKret
-  - hostssl all all 172.16.0.0/12 reject
 END
   echo 'postgresql: {pg_hba: [hostssl all reports all reject]}' >demo/settings.n1.yml
   echo 'router: {access: [host all guest 127.0.0.1/32 reject]}' >demo/settings.app_router.yml
@@ -194,7 +193,6 @@ test_access_rules() {
   setup create demo "${three[@]}"
   write_rules
   setup update demo
-  says "can evade 'hostssl all all 172.16.0.0/12 reject'"
   in_order demo/bundles/n1/$node 'spilo_proxy all reject' reports guest contractor +staff \
     'local all,replication all' 'hostssl all all 10.0.0.1/32' \
     access: 'contractor 10.9.0.0/16 reject' 'hostssl all all 10.0.0.1/32'
@@ -205,6 +203,9 @@ test_access_rules() {
   setup rebuild again --root root
   rules() { grep -E '^ *- .?(local|host)' "$1/bundles/n1/$node"; }
   diff <(rules demo) <(rules again)
+
+  echo '  - hostssl all all 172.16.0.0/12 reject' >>demo/settings.yml
+  refuses "could evade 'hostssl all all 172.16.0.0/12 reject'" update demo
 }
 
 test_access_rules_of_earlier_release() {

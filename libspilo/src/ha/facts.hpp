@@ -108,7 +108,6 @@ struct Identity {
   bool logs_heartbeats = true;  // false: an idle node does not repeat its last line in the log
   std::string zone = {};        // the setting `site`; empty: none
   bool sets_defaults = false;   // as Member::sets_defaults
-  bool avoids_quorum = false;   // the node's file has `bootstrap.dcs.synchronous_mode: true`
   bool operator==(const Identity&) const = default;
 };
 

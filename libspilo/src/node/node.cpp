@@ -101,7 +101,6 @@ void Node::Impl::use_peer_options() {
 void Node::Impl::know_cluster(ha::Identity& identity) const {
   identity.can_upgrade = true;
   identity.sets_defaults = true;
-  identity.avoids_quorum = identity.bootstrap_dcs.get_bool("synchronous_mode");
   identity.new_to_stores = !last_known;
   // A configuration that has appeared since the start may be another site's.
   if (!last_known) return;

@@ -75,8 +75,8 @@ bool has_all_commits(const Situation& s, const NodeName& node);
 // Whether this server is a primary that has shut down, and whose log has every commit that it
 // acknowledged.
 bool log_is_complete(const Situation& s);
-// Whether this server is the last leader's primary, and has not run since its clean shutdown. It can
-// then win the election while it is down, and continue its timeline.
+// Whether this server is the last leader's primary, and has not run since its clean shutdown. It
+// can then win the election while it is down, and continue its timeline.
 bool can_resume(const Situation& s);
 // Whether the last leader released the lock after an orderly stop, and this server has the
 // leader's whole log. The server then has every commit, whatever `sync` says.

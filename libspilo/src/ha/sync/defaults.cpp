@@ -57,7 +57,7 @@ void add_defaults(const Situation& s, json::Value& document) {
     return;
 
   // Tools such as the Zalando operator can read only a boolean.
-  if (s.id.avoids_quorum && !has_setting(document, "synchronous_mode"))
+  if (s.id.bootstrap_dcs.get_bool("synchronous_mode") && !has_setting(document, "synchronous_mode"))
     document.set("synchronous_mode", true);
   add_replication_defaults(document);
   const bool has_voter = s.synchronous && leads_sync && !s.cluster->sync.voters.empty();
