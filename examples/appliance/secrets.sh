@@ -23,13 +23,14 @@ if ! volumes=$(docker volume ls -q 2>&1); then
     exit 1
   fi
   volumes=$(podman volume ls -q 2>/dev/null) ||
-    echo "docker does not answer. If a cluster has run here before, write its passwords into .env." >&2
+    echo "docker does not answer. If a cluster has run here before," \
+      "write its passwords into .env." >&2
 fi
 
 if ! grep -qx "${project}_n[123]" <<<"$volumes"; then
   add COMPOSE_PROFILES router
 elif [ -z "$(value PGPASSWORD_SUPERUSER)" ] || [ ! -e secrets/etcd.crt ]; then
-  # Up to release 0.4, compose.yaml had these defaults. Other values would lock the applications out.
+  # Up to release 0.4, compose.yaml had these defaults. Others would lock the applications out.
   add PGPASSWORD_SUPERUSER change-me
   add PGPASSWORD_STANDBY change-me-too
   add SHOP_PASSWORD change-me-three
@@ -42,8 +43,8 @@ for name in PGPASSWORD_SUPERUSER PGPASSWORD_STANDBY SHOP_PASSWORD ROUTER_PASSWOR
   add "$name" "$password"
 done
 
-# etcd and its clients share one certificate, which is also their CA. The containers' users must read
-# the files, so the directory protects them.
+# etcd and its clients share one certificate, which is also their CA. The containers' users must
+# read the files, so the directory protects them.
 mkdir -p secrets
 chmod 700 secrets
 if [ ! -s secrets/etcd.crt ]; then

@@ -9,12 +9,14 @@ cd "$work"
 mkdir bin new other old denied
 printf '#!/bin/sh\necho "$VOLUMES"\nexit "${STATUS:-0}"\n' >bin/docker
 chmod +x bin/docker
-secrets() { env -i PATH="$work/bin:$PATH" "${@:2}" "$script" "$1"; } # secrets DIRECTORY VARIABLE=VALUE…
+# secrets DIRECTORY VARIABLE=VALUE…
+secrets() { env -i PATH="$work/bin:$PATH" "${@:2}" "$script" "$1"; }
 
 echo "a new cluster gets private, random passwords, and keeps them"
 secrets new VOLUMES=other_n1
 secrets other
-[ "$(cat {new,other}/.env | grep -E 'PASSWORD.*=[0-9a-f]{32}$' | cut -d = -f 2 | sort -u | wc -l)" = 8 ]
+[ "$(cat {new,other}/.env | grep -E 'PASSWORD.*=[0-9a-f]{32}$' |
+  cut -d = -f 2 | sort -u | wc -l)" = 8 ]
 [ "$(stat -c %a new/.env new/secrets | xargs)" = '600 700' ]
 cp -r new before
 secrets new VOLUMES=spilo_n1

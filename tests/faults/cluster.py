@@ -57,7 +57,7 @@ class Node(Host):
 
     def configure(self, store: Store, settings: Settings, postgres: Path) -> None:
         rest, sql = f"{self.address}:{REST_PORT}", f"{self.address}:{SQL_PORT}"
-        chosen = {
+        chosen: dict[str, object] = {
             "ttl": settings.ttl,
             "loop_wait": 2,
             "retry_timeout": max(settings.ttl // 2 - 1, 1),

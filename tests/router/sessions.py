@@ -315,8 +315,8 @@ def cancelled_begins(count: int) -> None:
     clients = [prepared([parse("begin", "BEGIN")]) for _ in range(7)]
     simple, extended, late, unfinished, patient, late_prepared, patient_prepared = clients
     do("begin_hold 60000")
-    requests = begin + insert, prepared_begin + insert, begin, execute("begin"), begin
-    requests += prepared_begin, prepared_begin
+    requests = [begin + insert, prepared_begin + insert, begin, execute("begin"), begin]
+    requests += [prepared_begin, prepared_begin]
     for client, request in zip(clients, requests):
         client.send(request)
     do("await_waiting 7")
@@ -331,7 +331,8 @@ def cancelled_begins(count: int) -> None:
         expect([client.results(), client.results(), client.ask("ROLLBACK")], [[], [], ""])
     for client in late, late_prepared, unfinished:
         expect((client.results(), outcome(client.results)[:5]), (["57014"], "57P01"))
-    for client, again in (patient, "BEGIN"), (patient_prepared, execute("begin")):
+    attempts: list[str | bytes] = ["BEGIN", execute("begin")]
+    for client, again in zip((patient, patient_prepared), attempts):
         expect(client.results(), ["57014"])
         expect((client.ask(again), client.ask("SELECT count(*) FROM games")), ("", "0"))
         client.close()

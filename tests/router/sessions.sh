@@ -77,7 +77,9 @@ begin_survey() {
 }
 step_session_survey() { check_sessions survey; }
 step_vanished_client() { check_sessions vanished_client; }
-admit_without_tls() { reload_router 's/^  access:/&\n  - hostnossl template1 app all scram-sha-256/'; }
+admit_without_tls() {
+  reload_router 's/^  access:/&\n  - hostnossl template1 app all scram-sha-256/'
+}
 step_hung_proxy() { check_sessions hung_proxy; }
 
 begin_switchover() {

@@ -240,7 +240,9 @@ scenario_own_slots() {
   need "the standbys vote" soon running_nodes_vote
   need "a slot is ignored" ctl_says 0 edit-config --force -q -s 'ignore_slots=[{name: scratch}]'
   sql "$LEADER" "select from pg_create_physical_replication_slot('barman', true)"
-  for node in scratch pg_1_sync_2_3 capture; do sql "$LEADER" "$create('$node', 'test_decoding')"; done
+  for node in scratch pg_1_sync_2_3 capture; do
+    sql "$LEADER" "$create('$node', 'test_decoding')"
+  done
   all_have_capture() {
     for node in "${NODES[@]}"; do
       gives "$1" count_slots "$node" "slot_name = 'capture'" || return 1
@@ -255,7 +257,8 @@ scenario_own_slots() {
   sql "$LEADER" "create table before_switchover as select 1"
   switch_over 0
   check "the consumer continues" soon changes_in "$LEADER" capture before_switchover
-  check "the demoted primary keeps only the ignored slot and its copy" soon gives "capture,scratch" \
+  check "the demoted primary keeps only the ignored slot and its copy" \
+    soon gives "capture,scratch" \
     sql "$OLD" "select string_agg(slot_name, ',' order by slot_name) from pg_replication_slots
       where slot_name !~ '^n[0-9]'"
 

@@ -9,7 +9,8 @@ fill_disk_of_n1() {
   free=$(df -B1 --output=avail "$WORK/n1" | tail -n 1)
   fallocate -l $((free - 3500000)) "$WORK/n1/ballast"
   # One statement is faster than the agent's handover, so PostgreSQL crashes.
-  need "n1 crashes" eval '! sql n1 "select pg_logical_emit_message(false, chr(120), repeat(chr(120), 50000000))"'
+  need "n1 crashes" \
+    eval '! sql n1 "select pg_logical_emit_message(false, chr(120), repeat(chr(120), 50000000))"'
 }
 
 scenario_full_disk() {
@@ -30,7 +31,8 @@ scenario_full_disk() {
 
   node_start n2
   need "n2 streams" soon replicas_stream
-  set_config '{"primary_start_timeout": 0, "maximum_lag_on_failover": 100000000}' primary_start_timeout
+  set_config '{"primary_start_timeout": 0, "maximum_lag_on_failover": 100000000}' \
+    primary_start_timeout
   fill_disk_of_n1
   need "n2 takes over" soon leader_is n2
   rm "$WORK/away"

@@ -95,7 +95,9 @@ scenario_restore_cluster() {
   all_data_are_lost
 }
 
-repository_files() { find "$WORK/repository" -type f ! -name 'in-use*' -printf '%p %s %T@\n' | sort; }
+repository_files() {
+  find "$WORK/repository" -type f ! -name 'in-use*' -printf '%p %s %T@\n' | sort
+}
 scratch_of() { find "$WORK/$1" -maxdepth 2 -name 'verify-demo-*'; }
 is_verifying() { [ -e "$(scratch_of "$1")/restored/postmaster.pid" ]; }
 listed() { ctl list | grep >/dev/null -- "$1"; }

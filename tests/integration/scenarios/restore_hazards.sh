@@ -2,7 +2,9 @@
 # backup. backup.sh, backup_problems.sh and restore.sh have the helpers.
 
 in_first() { as_user "$PG_BIN/psql" -XAtq -d "$(conninfo n1) dbname=$1" -c "$2"; }
-in_second() { as_user "$PG_BIN/psql" -XAtq -h "$WORK/second" -p "$SECOND_PORT" -U postgres -d "$1" -c "$2"; }
+in_second() {
+  as_user "$PG_BIN/psql" -XAtq -h "$WORK/second" -p "$SECOND_PORT" -U postgres -d "$1" -c "$2"
+}
 
 # The last commit is some segments before the target, and its record is longer than a page.
 a_dropped_database_comes_back() {
@@ -79,7 +81,8 @@ a_raised_parameter_is_followed() {
   sql n1 "create table loaded as select 1 as i"
   in_first postgres "begin; truncate loaded; prepare transaction 'it''s open'"
   need "a restore" backup_on n1 restore --port "$SECOND_PORT" "$WORK/second"
-  check "has the prepared transaction" gives "it's open" second_sql "select gid from pg_prepared_xacts"
+  check "has the prepared transaction" \
+    gives "it's open" second_sql "select gid from pg_prepared_xacts"
   need "it is discarded" backup_on n1 discard "$WORK/second"
 }
 
@@ -87,7 +90,8 @@ a_raised_parameter_is_followed() {
 a_good_backup_is_verified() {
   sql n1 "create database \"it's a=\\b\""
   sql n1 "create function inner_key(int) returns int immutable language sql as 'select \$1';
-    create function key(int) returns int immutable language plpgsql as 'begin return inner_key(\$1); end';
+    create function key(int) returns int immutable language plpgsql
+      as 'begin return inner_key(\$1); end';
     create table keys as select 1 as i; create index by_key on keys (key(i))"
   archived_row n1 0
   check "the verification passes, and names an index that it can't compare" \
