@@ -1,4 +1,5 @@
 """A cluster of real nodes: configuration, agents that are restarted as by systemd, status."""
+import base64
 import json
 import os
 import signal
@@ -143,10 +144,12 @@ class Node(Host):
 
     def status(self, path: str = "patroni") -> dict[str, Any]:
         """Its answer to a GET of this path; empty without one."""
+        login = base64.b64encode(f"{REST_USER}:{REST_PASSWORD}".encode()).decode()
+        request = urllib.request.Request(
+            f"http://{self.address}:{REST_PORT}/{path}", headers={"Authorization": f"Basic {login}"}
+        )
         try:
-            with urllib.request.urlopen(
-                f"http://{self.address}:{REST_PORT}/{path}", timeout=3
-            ) as answer:
+            with urllib.request.urlopen(request, timeout=3) as answer:
                 out = json.load(answer)
         except urllib.error.HTTPError as error:
             try:
