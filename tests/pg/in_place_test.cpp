@@ -74,6 +74,7 @@ TEST_CASE(
     a.options.bin_name["pg_rewind"] = program;
     a.options.remove_data_directory_on_rewind_failure = false;
     a.agent();
+    a.use_synchronous_mode();
     CHECK(a.perform(ha::TaskKind::rejoin, b).has_error());
     // pg_rewind removes files that its source does not have
     CHECK_FALSE(fs::exists(inside(a) + "precious"));
@@ -85,12 +86,19 @@ TEST_CASE(
     a.agent();
     REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
   }
+  SUBCASE("a copy in an asynchronous cluster, because pg_rewind would remove the diverged WAL") {
+    REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+    CHECK(a.logged.find("copying everything") != std::string::npos);
+    CHECK(has_kept(a, "diverged-"));
+  }
   SUBCASE("pg_rewind") {
+    a.use_synchronous_mode();
     REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
     CHECK(a.logged.find("rejoin n2: rewind") != std::string::npos);
     CHECK(a.logged.find("copying everything") == std::string::npos);
   }
   SUBCASE("a copy, when pg_rewind would remove what was kept") {
+    a.use_synchronous_mode();
     fs::create_directory(inside(a) + "data.found-1700000000");
     std::ofstream(inside(a) + "data.found-1700000000/precious") << "data";
     REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
