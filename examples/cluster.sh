@@ -228,7 +228,8 @@ server_pids() {
 guard_pid() { pgrep -f "^spilo-guard $WORK/$1/data " | sed -n 1p; }
 
 role_is() { has_status "${REST_PORT[$1]}" "/$2"; }
-leader_is() { role_is "$1" primary; }
+# /primary answers 200 from the grant of the lock on, also while the server is still down.
+leader_is() { role_is "$1" primary && [[ $HTTP_BODY != *@('"role": "demoted"'|'"state": "starting"')* ]]; }
 find_leader() { # sets LEADER; false if no node leads
   local node
   for node in "${NODES[@]}"; do
