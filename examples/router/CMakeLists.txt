@@ -1,7 +1,7 @@
 # spilo-router: its own proxy, and the PgBouncers that it steers. The parts without processes and sockets are libraries, for the tests.
 add_library(spilo_router_core STATIC access.cpp credentials.cpp pgbouncer.cpp pooler_file.cpp routing.cpp settings.cpp
   system.cpp)
-target_include_directories(spilo_router_core PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} PRIVATE ..)
+target_include_directories(spilo_router_core PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ..)
 target_link_libraries(spilo_router_core PUBLIC fmt::fmt PRIVATE spilo::config spilo::net yaml-cpp OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_library(spilo_router_protocol STATIC proxy/conversation.cpp proxy/lexer.cpp proxy/login.cpp proxy/plan.cpp proxy/script.cpp
   proxy/secrets.cpp proxy/snapshot.cpp proxy/wire.cpp)

@@ -4,9 +4,9 @@
 
 #include <filesystem>
 
-#include "access.hpp"
 #include "pgbouncer.hpp"
 #include "pooler_file.hpp"
+#include "router/access.hpp"
 #include "settings.hpp"
 #include "system.hpp"
 

@@ -1,9 +1,9 @@
 // The two logins of a session: the client's to the proxy, and the proxy's to a server.
 #pragma once
 
-#include "access.hpp"
 #include "proxy/conversation.hpp"
 #include "proxy/secrets.hpp"
+#include "router/access.hpp"
 
 namespace router::proxy {
 

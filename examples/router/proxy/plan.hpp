@@ -5,8 +5,8 @@
 #include <map>
 #include <memory>
 
-#include "access.hpp"
 #include "proxy/reason.hpp"
+#include "router/access.hpp"
 #include "settings.hpp"
 
 namespace router::proxy {
