@@ -66,7 +66,7 @@ class Node(Host):
             "synchronous_mode": settings.synchronous_mode(),
             "synchronous_mode_strict": settings.strict,
         }
-        dynamic = {
+        dynamic: dict[str, object] = {
             **({} if settings.mode == "default" else chosen),
             # The disks of these nodes are small.
             "postgresql": {

@@ -92,7 +92,7 @@ step_released_package() {
     soon has_booted $n
     install_package $n old.deb
     copy_bundle $n "n$n"
-    on $n spilo-setup install "n$n" --wait 240
+    on $n spilo-setup install "n$n" --wait 240 --allow-old-etcd
   done
   healthy
   start_writer
@@ -105,7 +105,7 @@ step_released_package() {
     on $n systemctl daemon-reload
     on $n systemctl restart spilod@n$n spilo-backup@n$n
     copy_bundle $n "n$n"
-    on $n spilo-setup install "n$n" --wait 0 # writes `pooling: true`
+    on $n spilo-setup install "n$n" --wait 0 --allow-old-etcd # writes `pooling: true`
     on $n systemctl restart spilo-router@n$n
   done
   ctl resume --wait

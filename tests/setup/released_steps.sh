@@ -12,7 +12,7 @@ step_released() {
   for n in 1 2 3; do
     soon has_booted $n
     copy_bundle $n "n$n"
-    on $n spilo-setup install "n$n" --wait 240
+    on $n spilo-setup install "n$n" --wait 240 --allow-old-etcd
   done
   healthy
   start_writer
@@ -31,7 +31,7 @@ step_released() {
     done
     on $n systemctl restart spilod@n$n spilo-backup@n$n
     copy_bundle $n "n$n"
-    on $n spilo-setup install "n$n" --wait 0 # writes `pooling: true`
+    on $n spilo-setup install "n$n" --wait 0 --allow-old-etcd # writes `pooling: true`
     on $n systemctl restart spilo-router@n$n
   done
   ctl resume --wait
