@@ -1,0 +1,3 @@
+#include "module.h"
+
+void commit_init(void) {}

@@ -1,0 +1,4 @@
+#include "module.h"
+
+void lease_init(void) {}
+bool lease_admits(char type, const char* body, size_t length) { return true; }

@@ -1,0 +1,54 @@
+// The entry of the server module, and the one place where it sees the messages to the client.
+#include "module.h"
+
+#include "fmgr.h"
+#include "libpq/libpq.h"
+#include "miscadmin.h"
+#include "utils/guc.h"
+
+PG_MODULE_MAGIC;
+
+PGDLLEXPORT void _PG_init(void);
+
+static const PQcommMethods* previous_methods;
+static PQcommMethods methods;
+static int version = 1;
+
+int send_message(char type, const char* body, size_t length) {
+  return previous_methods->putmessage(type, body, length);
+}
+
+static int put_message(char type, const char* body, size_t length) {
+  if (!lease_admits(type, body, length)) return 0;
+  session_before_message(type, body, length);
+  return send_message(type, body, length);
+}
+
+void _PG_init(void) {
+  if (!process_shared_preload_libraries_in_progress)
+    ereport(ERROR,
+            errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+            errmsg("the module of libspilo must be loaded by shared_preload_libraries"));
+
+  DefineCustomIntVariable("spilo.module",
+                          "Shows the version of libspilo's server module.",
+                          NULL,
+                          &version,
+                          version,
+                          version,
+                          version,
+                          PGC_INTERNAL,
+                          GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
+                          NULL,
+                          NULL,
+                          NULL);
+  commit_init();
+  subscription_init();
+  lease_init();
+  session_init();
+
+  previous_methods = PqCommMethods;
+  methods = *previous_methods;
+  methods.putmessage = put_message;
+  PqCommMethods = &methods;
+}

@@ -1,0 +1,3 @@
+#include "module.h"
+
+void subscription_init(void) {}
