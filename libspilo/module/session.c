@@ -1,4 +1,425 @@
+// Reports a session's state to the router before each ReadyForQuery, and restores such a state on a
+// new connection. session.md has the format.
 #include "module.h"
 
-void session_init(void) {}
-void session_before_message(char type, const char* body, size_t length) {}
+#include "access/genam.h"
+#include "access/table.h"
+#include "access/timeline.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#if PG_VERSION_NUM >= 150000
+#include "access/xlogrecovery.h"
+#endif
+#include "catalog/indexing.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaccess.h"
+#include "catalog/pg_depend.h"
+#include "catalog/pg_namespace.h"
+#include "commands/async.h"
+#include "commands/defrem.h"
+#include "executor/executor.h"
+#include "libpq/pqformat.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "session.h"
+#include "tcop/tcopprot.h"
+#include "tcop/utility.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/hsearch.h"
+#include "utils/memutils.h"
+#include "utils/portal.h"
+#include "utils/timestamp.h"
+
+#define REPORT_MESSAGE '~'
+#define REPORTS_WITH_POSITION 2
+#define RESTORE_PREFIX "--spilo restore 1 "
+
+int session_reports;
+bool session_is_dirty = true;
+
+static ProcessUtility_hook_type previous_utility;
+static object_access_hook_type previous_access;
+
+static uint32 report_number;
+static struct {
+  char* value;
+  int length;
+} reported[PART_RESTORED];
+static const char* pinned_by;
+static char pinned_detail[NAMEDATALEN];
+static bool has_listened, has_held_cursor, has_changed_catalogs, has_temporary_objects;
+static bool may_restore = true;
+static char restore_outcome;
+
+void pin_session(const char* reason, const char* detail) {
+  if (pinned_by != NULL) return;
+  pinned_by = reason;
+  strlcpy(pinned_detail, detail, sizeof pinned_detail);
+  session_is_dirty = true;
+}
+
+bool session_is_pinned(void) {
+  return pinned_by != NULL;
+}
+
+void need_catalogs(void) {
+  if (!IsTransactionState()) StartTransactionCommand();
+}
+
+// All texts are in the server's encoding, so that client_encoding has no effect on them.
+void put_text(StringInfo out, const char* text) {
+  appendBinaryStringInfo(out, text, (int)strlen(text) + 1);
+}
+
+const char* get_text(StringInfo in) {
+  const char* text = pq_getmsgrawstring(in);
+  pg_verifymbstr(text, (int)strlen(text), false);
+  return text;
+}
+
+void put_entry(StringInfo report, Part part, uint64 id, const char* value, int length) {
+  pq_sendbyte(report, part);
+  pq_sendint64(report, id);
+  pq_sendint32(report, length);
+  appendBinaryStringInfo(report, value, length);
+}
+
+// Adds the value unless the router has it already, and empties the value.
+static void put_change(StringInfo report, Part part, StringInfo value) {
+  if (value->len != reported[part].length ||
+      (value->len > 0 && memcmp(value->data, reported[part].value, value->len) != 0)) {
+    put_entry(report, part, 0, value->data, value->len);
+    if (reported[part].value != NULL) pfree(reported[part].value);
+    reported[part].value = MemoryContextAlloc(TopMemoryContext, value->len);
+    reported[part].length = value->len;
+    memcpy(reported[part].value, value->data, value->len);
+  }
+  resetStringInfo(value);
+}
+
+// The end of the WAL whose commits a session sees. With `at_most`, it includes the record that a
+// standby is replaying: such a commit is visible a moment before it counts as replayed.
+static XLogRecPtr visible_position(TimeLineID* timeline, bool at_most) {
+  XLogRecPtr position;
+  if (RecoveryInProgress()) {
+#if PG_VERSION_NUM >= 150000
+    if (at_most) return GetCurrentReplayRecPtr(timeline);
+#endif
+    return GetXLogReplayRecPtr(timeline);
+  }
+
+#if PG_VERSION_NUM >= 150000
+  *timeline = GetWALInsertionTimeLine();
+#else
+  *timeline = ThisTimeLineID;
+#endif
+  // On an empty page, this position lies behind the header, and a standby's position before it.
+  position = GetXLogInsertRecPtr();
+  if (at_most && position % XLOG_BLCKSZ <= SizeOfXLogLongPHD) position -= position % XLOG_BLCKSZ;
+  return position;
+}
+
+static void describe_position(StringInfo out) {
+  TimeLineID timeline;
+  const XLogRecPtr position = visible_position(&timeline, true);
+  pq_sendint32(out, PG_VERSION_NUM / 10000);
+  pq_sendint32(out, timeline);
+  pq_sendint64(out, position);
+}
+
+static bool has_replayed(StringInfo in) {
+  const uint32 major = pq_getmsgint(in, 4);
+  const TimeLineID timeline = pq_getmsgint(in, 4);
+  const XLogRecPtr position = pq_getmsgint64(in);
+  TimeLineID own_timeline;
+  const XLogRecPtr own_position = visible_position(&own_timeline, false);
+  ListCell* cell;
+
+  // An upgrade keeps all commits, and begins again with timeline 1.
+  if (major != PG_VERSION_NUM / 10000) return major < PG_VERSION_NUM / 10000;
+  if (timeline == own_timeline) return position <= own_position;
+  foreach (cell, readTimeLineHistory(own_timeline)) {
+    const TimeLineHistoryEntry* ancestor = lfirst(cell);
+    if (ancestor->tli == timeline) return position <= ancestor->end;
+  }
+  return false;
+}
+
+static const char* describe_channels(StringInfo out) {
+  LOCAL_FCINFO(call, 0);
+  ReturnSetInfo result = {.type = T_ReturnSetInfo, .allowedModes = SFRM_ValuePerCall};
+  FmgrInfo function;
+
+  result.econtext = CreateStandaloneExprContext();
+  fmgr_info(F_PG_LISTENING_CHANNELS, &function);
+  InitFunctionCallInfoData(*call, &function, 0, InvalidOid, NULL, (Node*)&result);
+  for (Datum name = FunctionCallInvoke(call); result.isDone != ExprEndResult;
+       name = FunctionCallInvoke(call))
+    put_text(out, TextDatumGetCString(name));
+  FreeExprContext(result.econtext, true);
+
+  if (out->len <= LARGEST_PART) return NULL;
+  resetStringInfo(out);
+  return "too_large";
+}
+
+static void restore_channels(StringInfo in) {
+  PreventCommandDuringRecovery("LISTEN");
+  has_listened = true;
+  while (in->cursor < in->len) {
+    const char* name = get_text(in);
+    if (strlen(name) >= NAMEDATALEN) elog(ERROR, "the name of a channel is too long");
+    Async_Listen(name);
+  }
+}
+
+static bool find_temporary_objects(void) {
+  Oid schema, toast_schema;
+  ScanKeyData keys[2];
+  Relation dependencies;
+  SysScanDesc scan;
+  bool found;
+
+  GetTempNamespaceState(&schema, &toast_schema);
+  if (!OidIsValid(schema)) return false;
+  need_catalogs();
+  ScanKeyInit(&keys[0],
+              Anum_pg_depend_refclassid,
+              BTEqualStrategyNumber,
+              F_OIDEQ,
+              ObjectIdGetDatum(NamespaceRelationId));
+  ScanKeyInit(
+      &keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
+  dependencies = table_open(DependRelationId, AccessShareLock);
+  scan = systable_beginscan(dependencies, DependReferenceIndexId, true, NULL, 2, keys);
+  found = HeapTupleIsValid(systable_getnext(scan));
+  systable_endscan(scan);
+  table_close(dependencies, AccessShareLock);
+  return found;
+}
+
+static bool has_opted_out(void) {
+  const char* value = GetConfigOption("spilo.move", true, false);
+  bool moves;
+  return value != NULL && parse_bool(value, &moves) && !moves;
+}
+
+// The parts that a transaction can change. Call it outside of a transaction.
+static void report_changes(StringInfo report, StringInfo value) {
+  static const char* in_settings;
+  const char *in_locks, *in_channels = NULL, *obstacle;
+
+  if (has_held_cursor) {
+    has_held_cursor = !ThereAreNoReadyPortals();
+    AtEOXact_HashTables(false);  // that function leaves its scan open
+  }
+  in_locks = describe_locks(value);
+  put_change(report, PART_LOCKS, value);
+  if (has_listened) in_channels = describe_channels(value);
+  put_change(report, PART_CHANNELS, value);
+  if (settings_may_have_changed()) {
+    in_settings = describe_settings(value);
+    put_change(report, PART_SETTINGS, value);
+  }
+  if (has_changed_catalogs) has_temporary_objects = find_temporary_objects();
+
+  obstacle = pinned_by               ? pinned_by
+             : has_temporary_objects ? "temporary_objects"
+             : has_held_cursor       ? "held_cursor"
+             : has_opted_out()       ? "opted_out"
+             : in_settings           ? in_settings
+             : in_locks              ? in_locks
+                                     : in_channels;
+  if (obstacle != NULL) {
+    put_text(value, obstacle);
+    put_text(value, pinned_detail);
+  }
+  put_change(report, PART_OBSTACLE, value);
+
+  if (IsTransactionState()) CommitTransactionCommand();
+  has_changed_catalogs = false;
+  // No hook sees the message Close for a cursor.
+  session_is_dirty = has_held_cursor;
+}
+
+static void send_report(void) {
+  const bool is_idle = !IsTransactionOrTransactionBlock();
+  const bool looks = is_idle && session_is_dirty;
+  const bool with_position = is_idle && session_reports == REPORTS_WITH_POSITION;
+  const bool exits_on_error = ExitOnAnyError;
+  MemoryContext context = CurrentMemoryContext;
+  StringInfoData report, value;
+
+  if (session_is_dirty) note_end_of_request();
+  if (!looks && !with_position && !statements_have_changed()) return;
+
+  // No request is open that could take an error, and the router must not miss a report.
+  ExitOnAnyError = true;
+  HOLD_INTERRUPTS();
+  initStringInfo(&report);
+  initStringInfo(&value);
+  pq_sendint32(&report, report_number);
+  if (reported[PART_SERVER].length == 0) {
+    pq_sendint64(&value, PgStartTime);
+    put_change(&report, PART_SERVER, &value);
+  }
+  if (with_position) {
+    describe_position(&value);
+    put_change(&report, PART_POSITION, &value);
+  }
+  if (restore_outcome != 0) put_entry(&report, PART_RESTORED, 0, &restore_outcome, 1);
+  restore_outcome = 0;
+  report_statements(&report);
+  if (looks) report_changes(&report, &value);
+  MemoryContextSwitchTo(context);
+  RESUME_INTERRUPTS();
+  ExitOnAnyError = exits_on_error;
+
+  if (report.len == sizeof report_number) return;
+  report_number++;
+  send_message(REPORT_MESSAGE, report.data, report.len);
+}
+
+// Any client can send such a message. So a restore trusts no byte, and has only the rights of the
+// session's role. Returns false, and changes nothing, if the server lacks WAL that the session saw.
+static bool restore(StringInfo in) {
+  while (in->cursor < in->len) {
+    const int part = pq_getmsgbyte(in);
+    StringInfoData value = {0};
+    pq_getmsgint64(in);
+    value.len = (int)pq_getmsgint(in, 4);
+    value.data = palloc(value.len + (Size)1);
+    pq_copymsgbytes(in, value.data, value.len);
+    value.data[value.len] = '\0';
+
+    if (part == PART_POSITION) {
+      if (!has_replayed(&value)) return false;
+    } else if (part == PART_LOCKS) {
+      restore_locks(&value);
+    } else if (part == PART_SETTINGS) {
+      restore_settings(&value);
+    } else if (part == PART_CHANNELS) {
+      restore_channels(&value);
+    } else if (part == PART_PARSED || part == PART_PREPARED) {
+      restore_statement(&value);
+    } else {
+      elog(ERROR, "the session's state has a part of the unknown kind %d", part);
+    }
+  }
+  return true;
+}
+
+// The router sends the state as the text of a Parse, in a comment. So no statement runs, and the
+// message can become the session's unnamed statement.
+static void restore_if_asked(void) {
+  char* digits = unconstify(char*, debug_query_string);
+  StringInfoData in = {0};
+
+  may_restore = false;
+  if (digits == NULL || strncmp(digits, RESTORE_PREFIX, strlen(RESTORE_PREFIX)) != 0) return;
+  digits += strlen(RESTORE_PREFIX);
+  in.data = palloc(strlen(digits) / 2 + 1);
+  in.len = (int)hex_decode(digits, strlen(digits), in.data);
+  // The settings can be secret, so neither the log nor pg_stat_activity gets them.
+  digits[0] = '\0';
+  pgstat_report_activity(STATE_RUNNING, debug_query_string);
+
+  session_is_dirty = true;
+  may_restore = !restore(&in);
+  restore_outcome = may_restore ? 'b' : 'd';
+}
+
+void session_before_message(char type, const char* body, size_t length) {
+  if (session_reports == 0) return;
+  if (type == 'Z') {
+    send_report();
+  } else if (type == '1') {
+    note_parse();
+    if (may_restore) restore_if_asked();
+    count_parse();  // after an error, the router gets no ParseComplete
+  } else if (type == 'C' || type == 'E') {
+    may_restore = false;
+  }
+}
+
+static void before_utility(Node* statement) {
+  ListCell* cell;
+  if (IsA(statement, TransactionStmt)) return;
+  session_is_dirty = true;
+  if (IsA(statement, ListenStmt)) has_listened = true;
+  if (IsA(statement, DeclareCursorStmt))
+    has_held_cursor |= (((DeclareCursorStmt*)statement)->options & CURSOR_OPT_HOLD) != 0;
+  if (!IsA(statement, DoStmt)) return;
+  foreach (cell, ((DoStmt*)statement)->args)
+    if (strcmp(lfirst_node(DefElem, cell)->defname, "language") == 0)
+      note_language(defGetString(lfirst(cell)));
+}
+
+#if PG_VERSION_NUM >= 140000
+#define SINCE_14(...) __VA_ARGS__,
+#else
+#define SINCE_14(...)
+#endif
+
+static void process_utility(PlannedStmt* plan,
+                            const char* text,
+                            SINCE_14(bool read_only_tree) ProcessUtilityContext context,
+                            ParamListInfo parameters,
+                            QueryEnvironment* environment,
+                            DestReceiver* receiver,
+                            QueryCompletion* completion) {
+  // DISCARD and the commit in a procedure can free the statement.
+  const NodeTag tag = nodeTag(plan->utilityStmt);
+  if (session_reports != 0) before_utility(plan->utilityStmt);
+  (previous_utility ? previous_utility : standard_ProcessUtility)(
+      plan, text, SINCE_14(read_only_tree) context, parameters, environment, receiver, completion);
+  if (session_reports == 0) return;
+  if (tag == T_LoadStmt) pin_session("loaded_library", "");
+  if (tag == T_PrepareStmt) note_prepare(((PrepareStmt*)plan->utilityStmt)->name);
+}
+
+static void on_access(ObjectAccessType access, Oid catalog, Oid object, int part, void* argument) {
+  if (previous_access) previous_access(access, catalog, object, part, argument);
+  if (session_reports == 0) return;
+  if (access == OAT_FUNCTION_EXECUTE) note_function(object);
+  if (access == OAT_POST_CREATE || access == OAT_DROP)
+    session_is_dirty = has_changed_catalogs = true;
+}
+
+static void on_transaction(XactEvent event, void* argument) {
+  if (session_reports == 0 || pinned_by != NULL) return;
+  if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) && uses_unlogged_table())
+    pin_session("unlogged_table", "");
+}
+
+// A value in a file would send reports to clients that do not know them.
+static bool is_from_startup_packet(int* value, void** extra, GucSource source) {
+  return *value == 0 || source == PGC_S_CLIENT;
+}
+
+void session_init(void) {
+  DefineCustomIntVariable("spilo.reports",
+                          "Makes the server report the session's state to spilo-router.",
+                          NULL,
+                          &session_reports,
+                          0,
+                          0,
+                          INT_MAX,
+                          PGC_BACKEND,
+                          GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
+                          is_from_startup_packet,
+                          NULL,
+                          NULL);
+  settings_init();
+  functions_init();
+
+  previous_utility = ProcessUtility_hook;
+  ProcessUtility_hook = process_utility;
+  previous_access = object_access_hook;
+  object_access_hook = on_access;
+  RegisterXactCallback(on_transaction, NULL);
+}
