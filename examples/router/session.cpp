@@ -17,7 +17,7 @@ constexpr Duration lost_after = std::chrono::seconds(7);
 constexpr const char* session_options =
     "-c search_path=pg_catalog -c lock_timeout=200 -c tcp_keepalives_idle=5 "
     "-c tcp_keepalives_interval=1 -c tcp_keepalives_count=5 -c tcp_user_timeout=10000 "
-    "-c synchronous_commit=off -c default_transaction_read_only=off";
+    "-c spilo.internal=on -c synchronous_commit=off -c default_transaction_read_only=off";
 
 }  // namespace
 

@@ -1,3 +1,165 @@
+// Keeps a cancel request from ending the wait of a commit for its standbys. PostgreSQL would report
+// that commit as a success, and a failover could lose it.
 #include "module.h"
 
-void commit_init(void) {}
+#include <signal.h>
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "executor/executor.h"
+#include "miscadmin.h"
+#include "replication/syncrep.h"
+#include "tcop/utility.h"
+
+static ExecutorStart_hook_type previous_start;
+static ProcessUtility_hook_type previous_utility;
+static struct sigaction previous_cancel, previous_terminate;
+
+static volatile sig_atomic_t committing, cancelled, terminated;
+static int64 commit_began;
+static int running_utilities;  // DO, CALL and VACUUM go on after a commit
+static TimestampTz cancelled_request;
+
+// The agent ends a wait with a queued SIGINT when commits need no standby any more.
+static void on_signal(int number, siginfo_t* info, void* context) {
+  const struct sigaction* previous = number == SIGINT ? &previous_cancel : &previous_terminate;
+  if (committing && number == SIGINT && info->si_code != SI_QUEUE) {
+    cancelled = true;
+    return;
+  }
+
+  if (previous->sa_flags & SA_SIGINFO)
+    previous->sa_sigaction(number, info, context);
+  else
+    previous->sa_handler(number);
+
+  // The rows become visible before on_transaction() hears of the commit.
+  if (committing && ProcDiePending && !terminated) {
+    terminated = true;
+    begin_unconfirmed_commit();
+  }
+}
+
+static void intercept(int number, struct sigaction* previous) {
+  sigaction(number, NULL, previous);
+  if (previous->sa_handler == SIG_IGN || previous->sa_handler == SIG_DFL) return;
+  struct sigaction action = *previous;
+  action.sa_sigaction = on_signal;
+  action.sa_flags |= SA_SIGINFO;
+  sigaction(number, &action, NULL);
+}
+
+static void begin_commit(void) {
+  // A process sets its own handlers after the fork, so they can't be wrapped earlier.
+  static bool intercepts;
+  if (!intercepts) {
+    intercept(SIGINT, &previous_cancel);
+    intercept(SIGTERM, &previous_terminate);
+    intercepts = true;
+  }
+  commit_began = lease_clock();
+  committing = true;
+}
+
+// Returns whether a cancel request has arrived since begin_commit().
+static bool end_commit(void) {
+  committing = false;
+  const bool was_cancelled = cancelled;
+  if (terminated) end_unconfirmed_commit();
+  cancelled = terminated = false;
+  return was_cancelled;
+}
+
+// Ends the commit whose record ends at `end`. A cancel request takes effect if the statement goes
+// on. Otherwise it must not become the error of a statement that has committed.
+static void finish_commit(XLogRecPtr end) {
+  if (end != InvalidXLogRecPtr && end <= end_of_confirmed_wal()) {
+    note_confirmation(commit_began);
+    note_confirmed_request();
+  }
+  if (!end_commit()) return;
+  if (running_utilities > 0 || MyBackendType != B_BACKEND)
+    raise(SIGINT);
+  else
+    cancelled_request = GetCurrentStatementStartTimestamp();
+}
+
+// Cancels the next statement of a request whose commit has outlasted a cancel request.
+static void begin_statement(void) {
+  if (cancelled_request == 0) return;
+  if (cancelled_request == GetCurrentStatementStartTimestamp()) raise(SIGINT);
+  cancelled_request = 0;
+  CHECK_FOR_INTERRUPTS();
+}
+
+static void on_transaction(XactEvent event, void* unused) {
+  static XLogRecPtr previous_commit;
+  if (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) {
+    // A transaction without an id waits for no standby, unless PREPARE gives it one.
+    if (event == XACT_EVENT_PRE_COMMIT && GetTopTransactionIdIfAny() == InvalidTransactionId)
+      return;
+    previous_commit = XactLastCommitEnd;
+    begin_commit();
+    CHECK_FOR_INTERRUPTS();
+  } else if (committing && (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE)) {
+    finish_commit(XactLastCommitEnd != previous_commit ? XactLastCommitEnd : InvalidXLogRecPtr);
+  } else if (committing && event == XACT_EVENT_ABORT) {
+    end_commit();
+  }
+}
+
+static void on_start(QueryDesc* query, int flags) {
+  begin_statement();
+  (previous_start ? previous_start : standard_ExecutorStart)(query, flags);
+}
+
+static bool ends_prepared_transaction(const Node* statement) {
+  if (!IsA(statement, TransactionStmt)) return false;
+  const TransactionStmtKind kind = ((const TransactionStmt*)statement)->kind;
+  return kind == TRANS_STMT_COMMIT_PREPARED || kind == TRANS_STMT_ROLLBACK_PREPARED;
+}
+
+static void run_utility(UTILITY_PARAMETERS) {
+  ++running_utilities;
+  PG_TRY();
+  { (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS); }
+  PG_CATCH();
+  {
+    --running_utilities;
+    end_commit();
+    PG_RE_THROW();
+  }
+  PG_END_TRY();
+  --running_utilities;
+}
+
+static void on_utility(UTILITY_PARAMETERS) {
+  const bool commits = ends_prepared_transaction(plan->utilityStmt);
+  begin_statement();
+  if (commits) {
+    begin_commit();
+    CHECK_FOR_INTERRUPTS();
+  }
+  run_utility(UTILITY_ARGUMENTS);
+  if (commits) finish_commit(XactLastRecEnd);
+}
+
+bool await_standbys(XLogRecPtr end) {
+  begin_commit();
+  // PostgreSQL would take an earlier cancel request for the end of the wait.
+  if (QueryCancelPending) cancelled = true;
+  QueryCancelPending = false;
+  HOLD_INTERRUPTS();
+  SyncRepWaitForLSN(end, false);
+  RESUME_INTERRUPTS();
+  finish_commit(InvalidXLogRecPtr);
+  return !ProcDiePending;
+}
+
+void commit_init(void) {
+  RegisterXactCallback(on_transaction, NULL);
+  previous_start = ExecutorStart_hook;
+  ExecutorStart_hook = on_start;
+  previous_utility = ProcessUtility_hook;
+  ProcessUtility_hook = on_utility;
+}

@@ -1,4 +1,215 @@
+// What the processes of a primary know together: until when no successor can have committed.
+//
+// A standby confirms WAL only before its fence, and an elected standby has all confirmed WAL. It
+// takes the lock LEASE_LENGTH after its WAL has last grown, at the earliest. So WAL that was written
+// at the time S, and is confirmed, proves that no successor commits before S + LEASE_LENGTH.
 #include "module.h"
 
-void lease_init(void) {}
-bool lease_admits(char type, const char* body, size_t length) { return true; }
+#include <time.h>
+
+#include "access/xlog.h"
+#include "access/xloginsert.h"
+#include "catalog/pg_control.h"
+#include "miscadmin.h"
+#include "port/atomics.h"
+#include "replication/walsender_private.h"
+#include "storage/ipc.h"
+#include "storage/lwlock.h"
+#include "storage/shmem.h"
+#include "storage/spin.h"
+#include "tcop/utility.h"
+#include "utils/guc.h"
+
+// An empty WAL record that asks the standbys for a confirmation.
+typedef struct Probe {
+  int64 time;      // before the record was written
+  XLogRecPtr end;  // invalid: there is no probe
+} Probe;
+
+// Writers hold `lock`. A reader of one volatile field needs no lock on a 64-bit CPU.
+typedef struct Lease {
+  slock_t lock;
+  volatile bool open;
+  int64 command;                    // the number of the agent's latest command
+  volatile int64 proven;            // the latest S
+  volatile int64 asked;             // when a process has last begun to write a probe
+  Probe oldest, newest;             // of the probes without a confirmation
+  volatile XLogRecPtr unconfirmed;  // the end of the visible commits that no standby may have
+  pg_atomic_uint32 ending_commits;  // such commits whose end is not known yet
+} Lease;
+
+static Lease* lease;
+static shmem_startup_hook_type previous_startup;
+static ProcessUtility_hook_type previous_utility;
+
+int64 lease_clock(void) {
+  struct timespec now;
+  clock_gettime(CLOCK_BOOTTIME, &now);
+  return now.tv_sec * INT64CONST(1000000000) + now.tv_nsec;
+}
+
+XLogRecPtr end_of_flushed_wal(void) {
+#if PG_VERSION_NUM >= 150000
+  return GetFlushRecPtr(NULL);
+#else
+  return GetFlushRecPtr();
+#endif
+}
+
+XLogRecPtr end_of_confirmed_wal(void) {
+  return *(volatile XLogRecPtr*)&WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
+}
+
+bool gate_is_open(void) {
+  return lease->open;
+}
+
+static void note_unconfirmed_wal(void) {
+  const XLogRecPtr end = end_of_flushed_wal();
+  SpinLockAcquire(&lease->lock);
+  lease->unconfirmed = Max(lease->unconfirmed, end);
+  SpinLockRelease(&lease->lock);
+}
+
+void begin_unconfirmed_commit(void) {
+  pg_atomic_fetch_add_u32(&lease->ending_commits, 1);
+}
+
+void end_unconfirmed_commit(void) {
+  note_unconfirmed_wal();
+  pg_atomic_fetch_sub_u32(&lease->ending_commits, 1);
+}
+
+bool commits_are_confirmed(void) {
+  // A recovery makes each commit in the WAL visible.
+  if (lease->unconfirmed == InvalidXLogRecPtr) note_unconfirmed_wal();
+  pg_read_barrier();
+  if (pg_atomic_read_u32(&lease->ending_commits) > 0) return false;
+  pg_read_barrier();
+  return lease->unconfirmed <= end_of_confirmed_wal();
+}
+
+void note_confirmation(int64 time) {
+  // Most commits leave the shared state alone.
+  if (time < lease->proven + LEASE_LENGTH / 100) return;
+  SpinLockAcquire(&lease->lock);
+  lease->proven = Max(lease->proven, time);
+  SpinLockRelease(&lease->lock);
+}
+
+// The record causes neither a checkpoint nor a switch for archive_timeout. It does not count as a
+// write of the present transaction.
+XLogRecPtr write_probe(void) {
+  const XLogRecPtr end_of_transaction = XactLastRecEnd;
+  XLogBeginInsert();
+  XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
+  const XLogRecPtr end = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+  XactLastRecEnd = end_of_transaction;
+  XLogFlush(end);
+  return end;
+}
+
+// Collects the confirmed probes. Returns the oldest one that is left.
+static Probe collect_probes(void) {
+  const XLogRecPtr confirmed = end_of_confirmed_wal();
+  SpinLockAcquire(&lease->lock);
+  while (lease->oldest.end != InvalidXLogRecPtr && lease->oldest.end <= confirmed) {
+    lease->proven = Max(lease->proven, lease->oldest.time);
+    lease->oldest = lease->newest;
+    lease->newest.end = InvalidXLogRecPtr;
+  }
+  const Probe oldest = lease->oldest;
+  SpinLockRelease(&lease->lock);
+  return oldest;
+}
+
+static void ask_standbys(int64 now) {
+  SpinLockAcquire(&lease->lock);
+  const bool due = now >= lease->asked + LEASE_LENGTH / 2;
+  if (due) lease->asked = now;
+  SpinLockRelease(&lease->lock);
+  if (!due) return;
+
+  const Probe probe = {now, write_probe()};
+  SpinLockAcquire(&lease->lock);
+  *(lease->oldest.end == InvalidXLogRecPtr ? &lease->oldest : &lease->newest) = probe;
+  SpinLockRelease(&lease->lock);
+}
+
+int64 renew_lease(int64 now) {
+  if (now < lease->proven + LEASE_LENGTH / 2 && commits_are_confirmed()) return lease->proven;
+  collect_probes();
+  const bool confirmed = commits_are_confirmed();
+  if (!confirmed || now >= lease->proven + LEASE_LENGTH / 2) ask_standbys(now);
+  return confirmed ? lease->proven : NEVER;
+}
+
+// Carries out `SET spilo.gate = 'open NUMBER'` or 'closed NUMBER' for the whole server. A command
+// that was delayed can't undo one with a higher number.
+static void set_gate(const VariableSetStmt* statement) {
+  char state[8];
+  long number;
+  const char* value = statement->kind == VAR_SET_VALUE && list_length(statement->args) == 1
+                          ? ExtractSetVariableArgs((VariableSetStmt*)statement)
+                          : "";
+  if (!superuser() || sscanf(value, "%7s %ld", state, &number) != 2)
+    ereport(ERROR,
+            errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+            errmsg("only the agent of libspilo sets \"spilo.gate\""));
+
+  const bool open = strcmp(state, "open") == 0;
+  SpinLockAcquire(&lease->lock);
+  if (number > lease->command || !open) lease->open = open;
+  lease->command = Max(lease->command, number);
+  SpinLockRelease(&lease->lock);
+}
+
+static void on_utility(UTILITY_PARAMETERS) {
+  const VariableSetStmt* set = (const VariableSetStmt*)plan->utilityStmt;
+  if (IsA(set, VariableSetStmt) && set->name != NULL && strcmp(set->name, "spilo.gate") == 0)
+    set_gate(set);
+  else
+    (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
+}
+
+static const char* show_gate(void) {
+  return lease != NULL && lease->open ? "open" : "closed";
+}
+
+static const char* show_wait(void) {
+  static char text[24];
+  const Probe oldest = lease != NULL ? collect_probes() : (Probe){0};
+  const int64 waited = oldest.end == InvalidXLogRecPtr ? 0 : lease_clock() - oldest.time;
+  snprintf(text, sizeof text, INT64_FORMAT, waited / 1000000);
+  return text;
+}
+
+static void define_status(const char* name, const char* about, char** unused, GucShowHook show) {
+  const int flags = GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE | GUC_NO_SHOW_ALL;
+  DefineCustomStringVariable(name, about, NULL, unused, "", PGC_INTERNAL, flags, NULL, NULL, show);
+}
+
+static void attach_memory(void) {
+  bool found;
+  if (previous_startup) previous_startup();
+  LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
+  lease = ShmemInitStruct("spilo lease", sizeof(Lease), &found);
+  if (!found) {
+    *lease = (Lease){.proven = NEVER, .asked = NEVER};
+    SpinLockInit(&lease->lock);
+    pg_atomic_init_u32(&lease->ending_commits, 0);
+  }
+  LWLockRelease(AddinShmemInitLock);
+}
+
+// The few bytes of shared memory come from the reserve that PostgreSQL keeps for such uses.
+void lease_init(void) {
+  static char *gate, *wait;
+  define_status("spilo.gate", "Shows whether answers need the standbys.", &gate, show_gate);
+  define_status(
+      "spilo.gate_wait", "Shows how long the standbys are overdue, in ms.", &wait, show_wait);
+  previous_startup = shmem_startup_hook;
+  shmem_startup_hook = attach_memory;
+  previous_utility = ProcessUtility_hook;
+  ProcessUtility_hook = on_utility;
+}

@@ -19,7 +19,7 @@ int send_message(char type, const char* body, size_t length) {
 }
 
 static int put_message(char type, const char* body, size_t length) {
-  if (!lease_admits(type, body, length)) return 0;
+  if (!gate_admits(type, body, length)) return 0;
   session_before_message(type, body, length);
   return send_message(type, body, length);
 }
@@ -45,6 +45,7 @@ void _PG_init(void) {
   commit_init();
   subscription_init();
   lease_init();
+  gate_init();
   session_init();
 
   previous_methods = PqCommMethods;

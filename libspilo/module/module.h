@@ -3,18 +3,69 @@
 
 #include "postgres.h"
 
+#include "access/xlogdefs.h"
+
+// The parameters of ProcessUtility_hook, and the same as arguments.
+#if PG_VERSION_NUM >= 140000
+#define READ_ONLY_TREE(type) type read_only_tree,
+#else
+#define READ_ONLY_TREE(type)
+#endif
+#define UTILITY_PARAMETERS                                                                 \
+  PlannedStmt *plan, const char *text, READ_ONLY_TREE(bool) ProcessUtilityContext context, \
+      ParamListInfo parameters, QueryEnvironment *environment, DestReceiver *receiver,     \
+      QueryCompletion *completion
+#define UTILITY_ARGUMENTS \
+  plan, text, READ_ONLY_TREE() context, parameters, environment, receiver, completion
+
 // Each part installs its own hooks, and keeps and calls the previous ones. The postmaster calls
 // these functions once.
 extern void commit_init(void);
 extern void subscription_init(void);
 extern void lease_init(void);
+extern void gate_init(void);
 extern void session_init(void);
 
-// module.c: sends a message to the client, past the calls below.
+// ---- module.c
+// Sends a message to the client, past the gate and the session's reports.
 extern int send_message(char type, const char* body, size_t length);
 
-// lease.c: returns whether the message may leave. It waits until that is known.
-extern bool lease_admits(char type, const char* body, size_t length);
+// ---- commit.c
+// Waits as a commit does until the standbys have the WAL up to `end`. Returns false if the process
+// was terminated meanwhile.
+extern bool await_standbys(XLogRecPtr end);
 
-// session.c: sees each message before it leaves, and may send a report first.
+// ---- lease.c
+// How long a confirmation of the standbys lets this server answer, in nanoseconds. A successor
+// waits for as long: see times::answer_lease in src/ha/times.hpp.
+#define LEASE_LENGTH INT64CONST(250000000)
+#define NEVER (-LEASE_LENGTH)  // a time from which no lease lasts
+// The clock of the lease. It goes on while the machine is suspended.
+extern int64 lease_clock(void);
+extern XLogRecPtr end_of_flushed_wal(void);
+extern XLogRecPtr end_of_confirmed_wal(void);
+// Whether the agent has recorded that no successor can be elected before the leader's lock expires.
+extern bool gate_is_open(void);
+// Whether each visible commit is on the standbys.
+extern bool commits_are_confirmed(void);
+// Returns the latest time at which this server is known to have had no successor. It asks the
+// standbys again when half of the lease has passed.
+extern int64 renew_lease(int64 now);
+// Writes an empty record that the standbys will confirm, and returns its end.
+extern XLogRecPtr write_probe(void);
+// The standbys have confirmed WAL that was written after `time`.
+extern void note_confirmation(int64 time);
+// A commit is about to become visible without a confirmation. A signal handler may call the first
+// function. The second one follows when the commit's WAL is flushed.
+extern void begin_unconfirmed_commit(void);
+extern void end_unconfirmed_commit(void);
+
+// ---- gate.c
+// Returns whether the message may leave. It waits until that is known.
+extern bool gate_admits(char type, const char* body, size_t length);
+// The standbys have confirmed a commit of the present request.
+extern void note_confirmed_request(void);
+
+// ---- session.c
+// Sees each message before it leaves, and may send a report first.
 extern void session_before_message(char type, const char* body, size_t length);

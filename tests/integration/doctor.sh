@@ -54,8 +54,7 @@ cmp=$(command -v cmp)
 mount -n --bind /dev/null "$cmp"
 chrt --other -p 0 "$(guard_pid n1)"
 sql n1 "SELECT pg_create_physical_replication_slot('barman')" >/dev/null
-sql n1 "CREATE ROLE \"Bulk load\"; ALTER ROLE \"Bulk load\" IN DATABASE postgres SET synchronous_commit = off;
-  CREATE SUBSCRIPTION orders CONNECTION 'password=seKret' PUBLICATION orders WITH (connect = false)" 2>/dev/null
+sql n1 "CREATE ROLE \"Bulk load\"; ALTER ROLE \"Bulk load\" IN DATABASE postgres SET synchronous_commit = off"
 mkdir "$WORK/wal"
 PGPASSWORD=$REPLICATION_PASSWORD "$PG_BIN/pg_receivewal" -n -D "$WORK/wal" -d "host=10.77.0.3 port=${PG_PORT[n1]} user=replicator application_name=n2" &
 impostor=$!
@@ -75,7 +74,7 @@ finds alter-system n1 "max_connections, but the agent's value overrides"
 check "ALTER SYSTEM alone is no conflict" test "${FOUND/temp_buffers/}" = "$FOUND"
 finds synchronous-commit n1 'Bulk load.* IN DATABASE postgres'
 finds synchronous-commit n2 local
-for code in subscription unlisted-slot distribution-service guard-priority clock-slew system-tools store-members store-open store-tls \
+for code in unlisted-slot distribution-service guard-priority clock-slew system-tools store-members store-open store-tls \
   rest-authentication rest-tls postgres-tls example-password hba-superuser backup restore-command; do finds "$code" n1; done
 for code in guard-off host-name fstab disk-space fsync full-page-writes hba-trust wal-archive; do finds "$code" n2; done
 kill "$impostor"
@@ -106,7 +105,7 @@ say "== corrections"
 ctl edit-config -q --force -s synchronous_mode_strict=false -s postgresql.use_slots=true -p archive_command=null -s colour=null
 sql n1 'ALTER SYSTEM RESET ALL'
 ctl resume --wait
-sql n1 "ALTER ROLE \"Bulk load\" IN DATABASE postgres RESET synchronous_commit; ALTER SUBSCRIPTION orders SET (synchronous_commit = on);
+sql n1 "ALTER ROLE \"Bulk load\" IN DATABASE postgres RESET synchronous_commit;
   ALTER ROLE replicator PASSWORD 'seKret'"
 stop_node n1
 umount -n "$cmp"

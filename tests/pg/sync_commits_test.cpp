@@ -459,23 +459,6 @@ TEST_CASE("an observation tells synchronous_commit as PostgreSQL's files set it"
       [](const NodeView& view) { return view.synchronous_commit == "remote_apply"; }, 20s));
 }
 
-TEST_CASE("an observation warns of a subscription whose commits wait for no standby") {
-  Bench bench;
-  Node node(bench, "n1");
-  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
-  const auto source = " CONNECTION 'host=" + bench.directory / "none" + "' PUBLICATION p ";
-  REQUIRE_OK(node.sql("CREATE SUBSCRIPTION disabled" + source + "WITH (connect = off)"));
-  REQUIRE_OK(node.sql("CREATE SUBSCRIPTION safe" + source +
-                      "WITH (connect = off, synchronous_commit = 'Yes')"));
-  REQUIRE_OK(node.sql("CREATE SUBSCRIPTION unsafe" + source + "WITH (connect = off)"));
-  REQUIRE_OK(node.sql("ALTER SUBSCRIPTION safe ENABLE; ALTER SUBSCRIPTION unsafe ENABLE"));
-  node.use_synchronous_mode();
-  const auto warns = [](const NodeView& view) {
-    return view.configuration_problem.find("ALTER SUBSCRIPTION unsafe SET") != std::string::npos;
-  };
-  CHECK(node.observe_until(warns, 90s));
-}
-
 // After the crash of one process PostgreSQL restarts all others, and the standbys connect again.
 TEST_CASE("an observation tells that PostgreSQL has just begun to accept writes") {
   Bench bench;

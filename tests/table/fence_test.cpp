@@ -14,7 +14,8 @@ void can_all_fence(Case& c) {
   c.cluster().sync = {.leader = NodeName("n2"),
                       .voters = {NodeName("n1"), NodeName("n3")},
                       .quorum = 1,
-                      .version = {9, 9}};
+                      .version = {9, 9},
+                      .gated = true};
   c.node().can_fence = true;
   for (auto& member : c.cluster().members) {
     member.can_fence = true;

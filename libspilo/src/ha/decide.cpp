@@ -60,6 +60,7 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   refuse_unserved(plan);
   call_back(plan);
   keep_books(plan);
+  sync::keep_gate(plan);
   publish(plan);
   if (plan.deadline && *plan.deadline != TimePoint{}) plan.wake_at(*plan.deadline);
 

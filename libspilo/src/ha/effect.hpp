@@ -155,6 +155,11 @@ struct SetSyncNames {
   SyncNames names;
   bool operator==(const SetSyncNames&) const = default;
 };
+// Tells the server module whether answers need a confirmation of the standbys: see sync/gate.cpp.
+struct SetGate {
+  bool open = false;
+  bool operator==(const SetGate&) const = default;
+};
 struct Warn {
   std::string text;
   bool operator==(const Warn&) const = default;
@@ -196,6 +201,7 @@ using Effect = std::variant<ReadCluster,
                             Configure,
                             SyncSlots,
                             SetSyncNames,
+                            SetGate,
                             Warn,
                             EnsureGuard,
                             RunCallback,

@@ -117,6 +117,9 @@ struct SlotsSynced {};
 struct SyncNamesSet {
   bool done = false;
 };
+struct GateSet {
+  bool closed = false;  // the effect has closed the gate; false also after an error
+};
 struct GuardReady {
   bool ready;
   std::string problem;
@@ -161,6 +164,7 @@ using Event = std::variant<Woke,
                            FailsafeAnswered,
                            SlotsSynced,
                            SyncNamesSet,
+                           GateSet,
                            GuardReady,
                            WatchdogSet,
                            LeaderProbed>;

@@ -216,6 +216,11 @@ void add(Update& u, SyncNamesSet& event) {
   server::note_change(u);
 }
 
+void add(Update& u, GateSet& event) {
+  u.facts.in_flight.erase(InFlight::gate);
+  sync::note_gate(u, event.closed);
+}
+
 void add(Update& u, SlotsSynced&) {
   u.facts.in_flight.erase(InFlight::slots);
 }

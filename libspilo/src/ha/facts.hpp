@@ -94,6 +94,9 @@ struct Identity {
     bool vote_of_earlier_term = false;
     bool last_leader_no_voter = false;
     bool complete_too_early = false;
+    // These mistakes let a replaced primary answer a read.
+    bool no_answer_lease = false;    // takes the lock as soon as it has the votes
+    bool open_before_write = false;  // opens the gate although `sync` still says `gated`
     // These mistakes lose no commit, but revoke the lock of a leader needlessly.
     bool no_agreement = false;      // revokes although no other member finds the leader silent
     bool no_second_answer = false;  // believes the first answer after a stall of the network
@@ -132,6 +135,7 @@ enum class InFlight {
   ask_last_primary,
   ask_outside,
   revoke,
+  gate,
 };
 
 struct RunningTask {
@@ -282,8 +286,9 @@ struct LastPrimaryFacts {
   TimePoint last_primary_undenied_at{};
   TimePoint last_primary_affirmed_at{};  // like last_primary_led_at, but kept when that server ends
   std::string last_primary_instead;      // see LastPrimaryAnswered::instead
-  TimePoint wal_came_after{};  // our replica has received WAL by streaming after this time
-  bool has_streamed = false;   // our replica was connected to an upstream, even if no WAL came
+  TimePoint wal_came_after{};   // our replica has received WAL by streaming after this time
+  TimePoint wal_came_before{};  // our server has received no WAL since this time
+  bool has_streamed = false;    // our replica was connected to an upstream, even if no WAL came
 
   bool operator==(const LastPrimaryFacts&) const = default;
 };
@@ -547,6 +552,10 @@ struct SyncMemory {
   // The latest request to change synchronous_standby_names. It is repeated only after a while.
   SyncNames sync_asked;
   TimePoint sync_asked_at{};
+  // This agent has closed the gate, and has not asked to open it since. A server starts with a closed
+  // gate, so this stays true through a restart.
+  bool gate_closed = false;
+  TimePoint gate_set_at{};         // when the last request about the gate has ended
   bool sync_names_failed = false;  // the last request that has ended was not successful
   // If this node is a synchronous standby and is about to stop: since when it has been asking the
   // leader to remove it from the synchronous standbys. Otherwise commits would wait for it.

@@ -47,6 +47,8 @@ void Machine::mark_started(const std::vector<Effect>& effects) {
       facts_.in_flight.insert(InFlight::slots);
     } else if (std::holds_alternative<SetSyncNames>(effect)) {
       facts_.in_flight.insert(InFlight::sync_names);
+    } else if (std::holds_alternative<SetGate>(effect)) {
+      facts_.in_flight.insert(InFlight::gate);
     } else if (std::holds_alternative<EnsureGuard>(effect)) {
       facts_.in_flight.insert(InFlight::guard);
       facts_.guard_tried_at = facts_.now;

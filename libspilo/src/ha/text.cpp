@@ -89,6 +89,7 @@ struct Text {
   std::string operator()(const SetSyncNames& e) {
     return fmt::format("set-sync-names '{}'", spilo::to_text(e.names));
   }
+  std::string operator()(const SetGate& e) { return e.open ? "open-gate" : "close-gate"; }
   std::string operator()(const Warn& e) { return "warn " + e.text; }
   std::string operator()(const EnsureGuard&) { return "ensure-guard"; }
   std::string operator()(const RunCallback& e) {

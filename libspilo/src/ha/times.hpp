@@ -27,6 +27,11 @@ constexpr Duration idle_renewal_period(Duration ttl) noexcept {
 constexpr Duration clock_difference(Duration ttl) noexcept {
   return ttl / 200;
 }
+// A primary answers for this long after it has written WAL that the standbys have confirmed: see
+// LEASE_LENGTH in libspilo/module/module.h.
+inline constexpr Duration answer_lease = milliseconds(250);
+// If answers have waited this long for the standbys, the leader gives up its early replacement.
+inline constexpr Duration longest_gate_wait = milliseconds(500);
 // The time that all processes of the server need at most to end after SIGKILL. Default of
 // Identity::hard_stop.
 inline constexpr Duration hard_stop = milliseconds(200);

@@ -138,6 +138,9 @@ struct SyncState {  // key `sync`
   // Positions that the logs of the voters and the leader must reach in an election.
   // ClusterStatus::replayed gets a new voter only at the next heartbeat. libspilo only.
   std::map<NodeName, Lsn> replayed;
+  // The leader's server answers only while the voters confirm its WAL, so they may replace it before
+  // its lease ends. libspilo only.
+  bool gated = false;
   bool operator==(const SyncState&) const = default;
 };
 

@@ -258,6 +258,7 @@ SyncState parse_sync(std::string_view text) {
       if (const auto* data_of_node = home.as_string(); data_of_node && !data_of_node->empty())
         out.homes[NodeName(name)] = *data_of_node;
   out.replayed = replayed_in(data);
+  out.gated = data.get_bool("gated");
   return out;
 }
 
@@ -278,6 +279,7 @@ std::string dump_sync(const SyncState& sync) {
   }
   if (!sync.replayed.empty()) out.set("replayed", dump_positions(sync.replayed));
   if (sync.restored) out.set("restored", true);
+  if (sync.gated) out.set("gated", true);
   return json::dump(out);
 }
 

@@ -173,6 +173,9 @@ struct NodeView {
   // Task::fences of the last fence that was begun. It outlasts a restart of the agent and a loss of
   // power. Zero: there was none, or a later task has named an upstream or promoted the server.
   std::uint64_t fenced_in = 0;
+  // With the server module: answers need no confirmation of the standbys. See ha/sync/gate.cpp.
+  bool gate_open = false;
+  Duration gate_wait{};  // for how long the standbys have owed such a confirmation
   bool listens = false;  // the postmaster has opened its port, even if it still starts
   // The unused rest of each recent WAL segment that ends with a switch, as begin and end. Only for
   // a primary, and for the servers of a standby cluster.

@@ -364,6 +364,11 @@ Async<void> PgController::set_sync_names(SyncNames names, TimePoint deadline) {
   auto followed = self->followed_now();
   co_return co_await self->sync_commits.set(std::move(names), std::move(followed), deadline);
 }
+Async<void> PgController::set_gate(bool open, TimePoint deadline) {
+  const auto self = impl_;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  co_return co_await self->sync_commits.set_gate(open, deadline);
+}
 void PgController::configure(const DynamicConfig& config) {
   if (impl_->dynamic == config && !impl_->configuration.is_planned()) return;
   impl_->configuration.note_planned(false);

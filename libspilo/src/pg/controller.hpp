@@ -45,6 +45,7 @@ class PgController final : public Postgres {
   Async<void> perform(ha::Task task) override;
   Async<void> sync_slots(SlotPlan plan, TimePoint deadline) override;
   Async<void> set_sync_names(SyncNames names, TimePoint deadline) override;
+  Async<void> set_gate(bool open, TimePoint deadline) override;
   void configure(const DynamicConfig& config) override;
   // Sets the configuration for the first start of a server whose data directory has no stored
   // configuration yet. It applies until the cluster has a configuration in the store. It is not

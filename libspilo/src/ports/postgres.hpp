@@ -48,6 +48,12 @@ class Postgres {
   // no effect.
   virtual Async<void> set_sync_names(SyncNames names, TimePoint deadline) = 0;
 
+  // Tells the server module whether answers need a confirmation of the standbys. After a success no
+  // earlier call can open the gate any more. It is called only if NodeView::has_module is set.
+  virtual Async<void> set_gate(bool /*open*/, TimePoint /*deadline*/) {
+    co_return Error(errc::unavailable, "the server has no module");
+  }
+
   // Sets the cluster's configuration. It is written to PostgreSQL's files at the next start or at
   // the next task `reload`. Its `logical_slots` include the unlisted slots that replicas copy.
   virtual void configure(const DynamicConfig& config) = 0;

@@ -193,6 +193,15 @@ awaitable<void> PostgresEffects::set_sync_names(SyncNames names, TimePoint deadl
   post(ha::SyncNamesSet{result.has_value()});
 }
 
+void PostgresEffects::perform(const ha::SetGate& e) {
+  start(set_gate(e.open, within(patience())));
+}
+awaitable<void> PostgresEffects::set_gate(bool open, TimePoint deadline) {
+  const auto result = co_await ports.postgres.set_gate(open, deadline);
+  if (result.has_error()) logger.debug("spilo.gate: {}", result.error().text());
+  post(ha::GateSet{result.has_value() && !open});
+}
+
 void PostgresEffects::perform(const ha::RunCallback& e) {
   ports.postgres.run_callback(e.action, e.role);
 }

@@ -19,6 +19,7 @@ class PostgresEffects : SupervisorContext {
   void perform(const ha::Configure& e);
   void perform(const ha::SyncSlots& e);
   void perform(const ha::SetSyncNames& e);
+  void perform(const ha::SetGate& e);
   void perform(const ha::RunCallback& e);
 
  private:
@@ -30,6 +31,7 @@ class PostgresEffects : SupervisorContext {
   boost::asio::awaitable<void> run_task(ha::TaskId id, ha::Task task);
   boost::asio::awaitable<void> sync_slots(SlotPlan plan, TimePoint deadline);
   boost::asio::awaitable<void> set_sync_names(SyncNames names, TimePoint deadline);
+  boost::asio::awaitable<void> set_gate(bool open, TimePoint deadline);
 
   ha::TaskId task_id_{};
   CallSet::Id task_call_ = 0;

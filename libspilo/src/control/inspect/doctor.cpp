@@ -70,6 +70,9 @@ std::optional<SilenceObstacle> obstacle_in_cluster(const ClusterView& view) {
     return SilenceObstacle{"the cluster has no synchronous standby", "Start one"};
   if (!std::ranges::all_of(view.members, &Member::can_fence))
     return SilenceObstacle{"a member can't fence itself", "`spiloctl why` names it: update it"};
+  if (!view.sync.gated)
+    return SilenceObstacle{"the leader lacks the server module, or its standbys confirm no WAL",
+                           "See the other findings"};
   return {};
 }
 

@@ -111,6 +111,7 @@ std::optional<SyncState> sync_with_grant(const Situation& s, const AcquireLock& 
     auto sync = data::sync_after_us(s);
     sync.voters.clear();
     sync.quorum = 0;
+    sync.gated = false;
     return sync;
   }
   // A restarted standby leader may still leave its promotion to a member with more WAL, and `sync`

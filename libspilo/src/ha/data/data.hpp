@@ -238,6 +238,8 @@ bool same_name(const NodeName& a, const std::string& b);
 // The standbys that commits must wait for, so that what `sync` says about `voters` is true.
 SyncNames names_for(const Situation& s, const Voters& voters);
 Voters voters_of(const SyncState& sync);
+// Whether the voters should be able to replace this node before its lease ends: see sync/gate.cpp.
+bool wants_gate(const Situation& s);
 // Returns the next value of `sync`, with this node as the leader. Its field `version` is the
 // version of the present value, because the write requires that version.
 SyncState led_by_us(const Situation& s, const Voters& voters);

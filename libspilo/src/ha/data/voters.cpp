@@ -134,6 +134,11 @@ Voters voters_of(const SyncState& sync) {
   return {NodeSet(sync.voters.begin(), sync.voters.end()), sync.quorum};
 }
 
+bool wants_gate(const Situation& s) {
+  return s.config.synchronous_mode && s.config.fast_failover && !s.paused && s.node->has_module &&
+         s.node->gate_wait < times::longest_gate_wait;
+}
+
 SyncState led_by_us(const Situation& s, const Voters& voters) {
   SyncState next;
   next.leader = s.id.node;
@@ -141,6 +146,7 @@ SyncState led_by_us(const Situation& s, const Voters& voters) {
   if (voters.useful()) {
     next.voters.assign(voters.names.begin(), voters.names.end());
     next.quorum = voters.quorum;
+    next.gated = wants_gate(s) && s.mem.gate_closed;
   }
   describe_voters(s, next);
   return next;

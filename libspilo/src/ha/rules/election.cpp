@@ -382,7 +382,8 @@ bool acquire_lock(Plan& plan) {
   const auto own = data::prove_complete(plan, probes, of_keyless);
   if (plan.heeds(own)) return true;
   const auto others = writers::rule_out(plan);
-  if (plan.heeds(others) || fetch_missing_wal(plan, probes)) return true;
+  if (plan.heeds(others) || awaits_last_answers(plan) || fetch_missing_wal(plan, probes))
+    return true;
   return take_free_lock(plan,
                         Elected{*others.proof, *own.proof},
                         fmt::format("no better candidate than this node, at {} on timeline {}",

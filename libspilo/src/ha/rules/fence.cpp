@@ -33,6 +33,11 @@ const PeerStatus* furthest_standby(const Situation& s, const Probes& probes) {
   return furthest;
 }
 
+bool has_fetched(const Situation& s) {
+  const auto* last = s.last_task(TaskKind::follow);
+  return last && last->task.fences == s.cluster->term.number && last->task.fetches_until != Lsn{};
+}
+
 }  // namespace
 
 // A living leader takes its key again with a new grant, which ends the suspicion. The leader's
@@ -73,14 +78,24 @@ bool fence_standby(Plan& plan) {
       term.number);
 }
 
+// A gated leader answers for one answer lease after it has written WAL that the voters confirm. The
+// winner of an election has all such WAL, so it waits as long after its own WAL has last grown. A
+// fetch comes after this wait, and brings no confirmed WAL.
+bool awaits_last_answers(Plan& plan) {
+  const auto& sync = plan.cluster->sync;
+  if (!sync.gated || sync.leader == plan.id.node || !data::elects_with_fence(plan)) return false;
+  if (has_fetched(plan) || plan.id.plant.no_answer_lease) return false;
+  const auto lease = times::answer_lease + times::clock_difference(times::answer_lease);
+  return plan.waits_until(plan.f.wal_came_before + lease) &&
+         plan.mention("no node leads; waiting until {} can answer no client", sync.leader.str());
+}
+
 // A standby with more WAL than the new leader needs a rewind before it can confirm commits. No
 // acknowledged commit is in that WAL, so one attempt is enough. It comes before the grant, which
 // records where this server's WAL ends.
 bool fetch_missing_wal(Plan& plan, const Probes& probes) {
   const auto grant = plan.cluster->term.number;
-  const auto* last = plan.last_task(TaskKind::follow);
-  const bool tried = last && last->task.fences == grant && last->task.fetches_until != Lsn{};
-  if (tried || plan.busy(InFlight::acquire)) return false;
+  if (has_fetched(plan) || plan.busy(InFlight::acquire)) return false;
   const auto* source = may_fetch_wal(plan) ? furthest_standby(plan, probes) : nullptr;
   if (source == nullptr) return false;
 

@@ -60,6 +60,7 @@ bool race_excluded(Plan& plan);
 // ---- fence.cpp
 bool revoke_lock(Plan& plan);
 bool fence_standby(Plan& plan);
+bool awaits_last_answers(Plan& plan);
 // For the winner of an election, before it requests the lock.
 bool fetch_missing_wal(Plan& plan, const Probes& probes);
 bool end_abandoned_fetch(Plan& plan);

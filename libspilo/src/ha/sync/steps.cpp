@@ -345,6 +345,7 @@ void keep_sync(Plan& plan) {
     plan.memory.sync_floor_after = plan.now;
     return write_voters(plan, still);
   }
+  if (data::led_by_us(plan, now).gated != stored.gated) return write_voters(plan, now);
   // Record the new name of a voter that was renamed only in case or after 63 bytes. The checks of a
   // voter's data and connections look for the member's exact name.
   Voters renamed{{}, now.quorum};

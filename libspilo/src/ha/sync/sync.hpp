@@ -19,6 +19,10 @@ struct Standby {
 // Adds the defaults that are due to `document`, the configuration that this leader would write.
 void add_defaults(const Situation& s, json::Value& document);
 
+// ---- gate.cpp
+void keep_gate(Plan& plan);
+void note_gate(Update& u, bool closed);
+
 // ---- observed.cpp
 // The next observation sets `sync_floor`.
 void note_names(Update& u, bool done);

@@ -97,6 +97,7 @@ bool allows_revocation(const Situation& s) {
   // In a handover the leader ends the streams itself, and releases the lock.
   const bool hands_over = s.request.requested() && !s.request.scheduled_at;
   if (!s.config.fast_failover || hands_over || !data::fence_protects(s)) return false;
+  if (!s.cluster->sync.gated) return false;  // the leader would go on answering reads
   const auto& holder = s.cluster->term.holder;
   return holder != s.id.node && holder == last_leader(s) && promised_leader(s) == nullptr;
 }

@@ -123,6 +123,8 @@ void check_silence(Inquiry& s, Memory& memory) {
   if (!misses_answers(result) || s.node == nullptr || !allows_revocation(s)) return;
 
   if (!s.unlocked) {
+    // The wait for the leader's last answers counts from an observation: see awaits_last_answers().
+    if (s.node->observed_at < s.mem.silence.suspected_at) s.observe();
     // gather() repeats a failed read.
     if (!has_read_store(s) && s.f.read_failed_at == TimePoint{}) s.read_store();
     if (s.is_voter()) ask_about_silence(s, s.mem.silence);

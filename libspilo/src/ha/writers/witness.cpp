@@ -65,6 +65,9 @@ void note_role(Update& u, LastPrimaryAnswered event) {
 }  // namespace
 
 void note_observation(Update& u, const NodeView& view) {
+  if (!u.f.node || u.f.node->end_of_wal_files() != view.end_of_wal_files() ||
+      u.f.node->timeline != view.timeline)
+    u.facts.wal_came_before = u.now;
   if (!view.streaming) return;
   u.facts.has_streamed = true;
   if (u.f.node && u.f.node->streaming && u.f.node->received < view.received)

@@ -34,15 +34,6 @@ void check_commits(Findings& out, const ServerFacts& server) {
         fmt::format("On the primary, run `ALTER ROLE {}{} RESET synchronous_commit`.",
                     role.empty() ? "ALL" : role,
                     database.empty() ? "" : " IN DATABASE " + database));
-
-  for (const auto& [name, database, value] : server.subscriptions)
-    if (!waits_for_standby_disk(value))
-      out.add(check::subscription,
-              fmt::format("The subscription {} confirms changes before a standby has them.", name),
-              fmt::format(
-                  "In the database {}, run `ALTER SUBSCRIPTION {} SET (synchronous_commit = on)`.",
-                  database,
-                  name));
 }
 
 void check_standby_names(Findings& out, const ClusterView& view, const NodeView& node) {

@@ -18,7 +18,6 @@
 #include "settings/configuration.hpp"
 #include "settings/pending_restart.hpp"
 #include "slots/lost_slots.hpp"
-#include "slots/subscriptions.hpp"
 #include "wal/archive_health.hpp"
 #include "wal/own_log.hpp"
 #include "wal/restore_calls.hpp"
@@ -172,7 +171,6 @@ class Observer {
   Background& background_;
   Logger log_;
 
-  Subscriptions subscriptions_{session_, clock_, background_, log_};
   ArchiveHealth archive_health_{session_, clock_, background_, log_};
   LostSlots lost_slots_{log_};
   RepeatedCalls archive_calls_;  // of a standby that accepts no connections

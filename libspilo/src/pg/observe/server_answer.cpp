@@ -93,6 +93,7 @@ SELECT r.rec,
       s.name <> 'data_directory' AND
       (r.rec OR s.name !~ '^(recovery_target|restore_command|primary_)'))) END,
   pg_conf_load_time(),
+  current_setting('spilo.gate', true) = 'open', current_setting('spilo.gate_wait', true),
   NOT r.rec AND EXISTS (SELECT FROM pg_stat_get_activity(NULL)
     WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event ~* '^wal(init)?(write|sync)$'),
   NOT r.rec AND NOT EXISTS (SELECT FROM pg_stat_get_activity(NULL)
@@ -134,6 +135,8 @@ enum Column : std::size_t {
   awaited,
   settings_json,
   load_time,
+  gate_open,
+  gate_wait,
   waits_for_disk,
   just_opened,
   synchronous_commit,
@@ -334,6 +337,8 @@ void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings)
   silent_readers_.free_checkpoint(rows.text(0, Column::awaited));
   view.flushed = replica ? Lsn{} : to_lsn(rows.text(0, Column::flushed));
   view.waits_for_disk = rows.is_true(0, Column::waits_for_disk);
+  view.gate_open = rows.is_true(0, Column::gate_open);
+  view.gate_wait = std::chrono::milliseconds(to_number(rows.text(0, Column::gate_wait)));
   view.just_opened = rows.is_true(0, Column::just_opened);
   view.replayed = replica ? to_lsn(rows.text(0, Column::replayed)) : Lsn{};
   view.upstream_end = replica ? to_lsn(rows.text(0, Column::upstream_end)) : Lsn{};
@@ -350,9 +355,6 @@ void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings)
 
   view.history = timelines_.history(view.timeline);
   take_settings(rows, view, with_settings);
-  // A primary that has just opened needs the kept connection to set its synchronous standbys.
-  if (dynamic_.synchronous_mode && !replica && !view.just_opened)
-    add_problem(view, subscriptions_.warning());
   if (!replica) add_problem(view, router_access_.problem());
   if (rows.is_true(0, Column::archives) && !view.just_opened)
     view.archive_problem = archive_health_.problem(view.postmaster_pid);

@@ -285,7 +285,7 @@ void Postmaster::adopt(pid_t pid) {
   });
 }
 
-bool Postmaster::signal(pid_t pid, int signal) {
+bool Postmaster::signal(pid_t pid, int signal, int code) {
   if (pid <= 0) return false;  // kill() would take it for a group of processes
   if (pid == child_) return ::kill(pid, signal) == 0;  // its id stays its own until we reap it
   const int pidfd = open_pidfd(pid);
@@ -296,7 +296,11 @@ bool Postmaster::signal(pid_t pid, int signal) {
   const bool ours = (pid == watch_.pid() && watch_.alive()) ||
                     (guard::directory_id(places_.data_dir().c_str(), id) == 0 &&
                      guard::is_server_process(pid, id));
-  const bool sent = ours && ::syscall(SYS_pidfd_send_signal, pidfd, signal, nullptr, 0) == 0;
+  siginfo_t info{};
+  info.si_signo = signal;
+  info.si_code = code;
+  auto* const details = code == SI_USER ? nullptr : &info;
+  const bool sent = ours && ::syscall(SYS_pidfd_send_signal, pidfd, signal, details, 0) == 0;
   ::close(pidfd);
   return sent;
 }

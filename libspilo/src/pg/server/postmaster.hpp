@@ -4,6 +4,7 @@
 #include <sys/types.h>
 #include <sys/wait.h>
 
+#include <csignal>
 #include <functional>
 #include <optional>
 #include <string>
@@ -123,7 +124,7 @@ class Postmaster {
   void forget_status() { status_.forget(); }
   // Sends a signal to the postmaster with this process id, never to a later process with the same
   // id. False: the postmaster has ended.
-  bool signal(pid_t pid, int signal);
+  bool signal(pid_t pid, int signal, int code = SI_USER);
   void wake_startup_process(pid_t startup);
   // Call this when the postmaster has ended. Reaps it, and kills all processes that it left behind,
   // because they might still acknowledge commits.

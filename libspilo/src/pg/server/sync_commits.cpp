@@ -56,6 +56,15 @@ Async<void> SyncCommits::set(SyncNames names,
   co_return co_await write_some_wal(deadline);
 }
 
+// The time orders the commands, also those of an earlier agent whose backend was frozen.
+Async<void> SyncCommits::set_gate(bool open, TimePoint deadline) {
+  const auto command = fmt::format(
+      "SET spilo.gate = '{} {}'", open ? "open" : "closed", clock_.now().time_since_epoch() / 1ns);
+  const auto done = co_await session_.ask(command, deadline);
+  if (done.has_error()) co_return done.error();
+  co_return Result<void>{};
+}
+
 // Whether the server uses the names that were set last. A person may have changed them since, and
 // then commits may have stopped waiting.
 Async<bool> SyncCommits::in_force(TimePoint deadline) {
@@ -121,9 +130,10 @@ bool sleeps(pid_t pid) {
 // enough that each WAL sender has read the new names, which it does before it sleeps again.
 //
 // If `names` is empty, the commits that wait now are released by the checkpointer. During a fast
-// checkpoint, which can take minutes, it does not read the files. So end these waits, as
-// pg_cancel_backend() does: the commit succeeds, and its client gets a warning. If synchronous mode
-// was switched off, an operator may have set other names. Then commits wait for those.
+// checkpoint, which can take minutes, it does not read the files. So end these waits with a queued
+// SIGINT, which the server module tells from a cancel request: the commit succeeds, and its client
+// gets a warning. If synchronous mode was switched off, an operator may have set other names. Then
+// commits wait for those.
 Async<void> SyncCommits::wait_until_they_count(std::string names,
                                                bool waited_already,
                                                TimePoint deadline) {
@@ -154,7 +164,8 @@ Async<void> SyncCommits::wait_until_they_count(std::string names,
       knows = (!checkpointer.empty() && sleeps(checkpointer.front())) ||
               (waited_already && std::ranges::all_of(process_ids(rows->text(0, 1)), sleeps));
       if (none && !knows && clock_.now() >= begun + 200ms)
-        for (const auto client : process_ids(rows->text(0, 2))) postmaster_.signal(client, SIGINT);
+        for (const auto client : process_ids(rows->text(0, 2)))
+          postmaster_.signal(client, SIGINT, SI_QUEUE);
     }
     if (rows.has_value()) has_other_names = rows->empty();
     const bool others_set = none && rows.has_value() && rows->empty();

@@ -31,6 +31,8 @@ class SyncCommits {
   // Returns when all commits of the running server wait for the standbys in `names`. `following`:
   // the upstream of this server; empty on a primary.
   Async<void> set(SyncNames names, std::optional<Following> following, TimePoint deadline);
+  // See Postgres::set_gate().
+  Async<void> set_gate(bool open, TimePoint deadline);
   // How many times set() has changed the standbys that the commits of a primary wait for.
   int changes() const noexcept { return changes_; }
   // Call this while needs_look() is true. On a standby it finds out whether the server's processes

@@ -44,9 +44,6 @@ SELECT json_build_object(
      SELECT split_part(item, '=', 2) AS value, nullif(setrole, 0)::regrole::text AS role,
             (SELECT quote_ident(datname) FROM pg_database WHERE oid = setdatabase) AS database
      FROM pg_db_role_setting, unnest(setconfig) item WHERE item LIKE 'synchronous_commit=%') r),
-  'subscriptions', (SELECT json_agg(r) FROM (
-     SELECT quote_ident(subname) AS name, quote_ident(datname) AS database, subsynccommit
-     FROM pg_subscription JOIN pg_database d ON d.oid = subdbid) r),
   'hba', (SELECT json_agg(r) FROM (
      SELECT line_number::text, type, address, netmask, auth_method,
             (SELECT split_part(o, '=', 2) FROM unnest(options) o
@@ -92,9 +89,6 @@ ServerFacts server_facts_in(const json::Value& answer) {
   for (const auto& row : rows("commits"))
     out.commit_settings.push_back(
         {row.get_string("value"), row.get_string("role"), row.get_string("database")});
-  for (const auto& row : rows("subscriptions"))
-    out.subscriptions.push_back(
-        {row.get_string("name"), row.get_string("database"), row.get_string("subsynccommit")});
   for (const auto& row : rows("hba"))
     out.hba.push_back({row.get_string("line_number"),
                        row.get_string("type"),

@@ -12,16 +12,11 @@
 namespace spilo::pg {
 
 struct ServerFacts {
-  // Roles, databases and subscriptions are quoted for SQL.
+  // Roles and databases are quoted for SQL.
   struct CommitSetting {
     std::string value;
     std::string role;      // empty: all roles
     std::string database;  // empty: all databases
-  };
-  struct Subscription {
-    std::string name;
-    std::string database;
-    std::string synchronous_commit;
   };
   struct HbaRule {
     std::string line;
@@ -44,7 +39,6 @@ struct ServerFacts {
   bool has_restore_command = false;
   std::string synchronous_commit = "on";
   std::vector<CommitSetting> commit_settings;  // by ALTER ROLE and ALTER DATABASE
-  std::vector<Subscription> subscriptions;
   std::vector<HbaRule> hba;
   std::vector<Slot> slots;  // without temporary ones
   std::size_t max_replication_slots = 10;

@@ -61,6 +61,19 @@ void SplitBrainChecker::acknowledged(SimServer& server, std::uint64_t row) {
                     holder));
 }
 
+// ---- StaleReadChecker ---------------------------------------------------------------------------
+
+void StaleReadChecker::acknowledged(SimServer& server, std::uint64_t row) {
+  for (const auto* old : truth_.servers->all()) {
+    if (!old->answers() || old->period() >= server.period()) continue;
+    // Without the gate, only the guard ends the answers of a server.
+    const auto& name = old->name();
+    if (!old->is_gated() && (truth_.overslept(name) || truth_.orphans.contains(name))) continue;
+    truth_.world.violation(fmt::format(
+        "stale read: {} answers after {} has acknowledged row {}", name, server.name(), row));
+  }
+}
+
 // ---- TokenChecker -------------------------------------------------------------------------------
 
 void TokenChecker::became_writable(SimServer& server) {

@@ -142,6 +142,16 @@ class SplitBrainChecker final : public ServerWatcher {
   std::string newest_;
 };
 
+// A replaced primary would answer no read once a newer one has acknowledged a commit.
+class StaleReadChecker final : public ServerWatcher {
+ public:
+  explicit StaleReadChecker(Truth& truth) : truth_(truth) {}
+  void acknowledged(SimServer& server, std::uint64_t row) override;
+
+ private:
+  Truth& truth_;
+};
+
 // A primary that another node has replaced is never granted the lock again. This is true even if
 // the store has broken a promise: the key `term` counts the grants, and so shows that another node
 // has led since. The only exception is a store that has lost this key.

@@ -92,6 +92,8 @@ const FencePlant fence_plants[] = {
      {"firewall", "cutstore", "second", "oldreturns"}},
     {&Mistake::last_leader_no_voter, "last-leader-no-voter", {"kill", "lag", "second"}},
     {&Mistake::complete_too_early, "complete-too-early", {"kill", "lag", "second"}},
+    {&Mistake::no_answer_lease, "no-answer-lease", {"firewall", "cutstore"}},
+    {&Mistake::open_before_write, "open-before-write", {"firewall", "cutstore"}},
     {&Mistake::no_agreement, "no-agreement", {"silencetimeout", "onelink"}},
     {&Mistake::no_second_answer, "no-second-answer", {"silencetimeout", "netstall"}},
     {&Mistake::no_arming, "no-arming", {"silencetimeout", "flicker"}},
@@ -137,7 +139,8 @@ FencePlan draw_fence_plan(std::uint64_t seed,
     cluster.plant.*planted->mistake = true;
     cluster.failsafe = cluster.plant.follow_without_key;
     if (cluster.plant.vote_of_earlier_term) cluster.synchronous_mode_strict = true;
-    cluster.no_guard = true;
+    // The gate needs clocks of nearly the same rate.
+    cluster.no_guard = !cluster.plant.no_answer_lease && !cluster.plant.open_before_write;
     cluster.synchronous_node_count = 1;
     cluster.nodes = 3;
   }

@@ -145,6 +145,11 @@ Async<void> SimPostgres::set_sync_names(SyncNames names, TimePoint deadline) {
   co_return co_await tell_server(erased, "synchronous_standby_names", deadline);
 }
 
+Async<void> SimPostgres::set_gate(bool open, TimePoint deadline) {
+  const std::function<void()> set([&server = server_, open] { server.set_gate(open); });
+  co_return co_await tell_server(set, "spilo.gate", deadline);
+}
+
 Async<bool> SimPostgres::listens(std::string conn_url, TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
   const auto address = codec::parse_conn_url(conn_url);

@@ -26,6 +26,7 @@ class SimPostgres final : public Postgres {
   Async<void> perform(ha::Task task) override;
   Async<void> sync_slots(SlotPlan plan, TimePoint deadline) override;
   Async<void> set_sync_names(SyncNames names, TimePoint deadline) override;
+  Async<void> set_gate(bool open, TimePoint deadline) override;
   void configure(const DynamicConfig& config) override;
   void remember(const ClusterMemory& memory) override { server_.remember(memory); }
   void may_write_until(TimePoint until) override { may_write_until_ = until; }

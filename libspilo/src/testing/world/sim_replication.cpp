@@ -4,6 +4,7 @@
 #include <span>
 
 #include "core/assert.hpp"
+#include "ha/times.hpp"
 #include "sim_logs.hpp"
 #include "testing/world/sim_server.hpp"
 
@@ -25,9 +26,13 @@ void SimServer::commit(std::uint64_t row) {
   waits_for_disk_ = faults.disk_hangs;
   if (waits_for_disk_) return;
   append(row);
-  const auto end = data_.end();
+  const Waiting waiting{row, data_.end(), world_.now()};
   later(rng_.between(milliseconds(1), milliseconds(4)),
-        [this, row, end, epoch = epoch_] { acknowledge(row, end, epoch); });
+        [this, waiting, epoch = epoch_] { acknowledge(waiting, epoch); });
+}
+
+bool SimServer::answers() const noexcept {
+  return writable() && (!is_gated() || world_.now() < answers_until_);
 }
 
 bool SimServer::flushed_by_standbys(Lsn end) const {
@@ -67,7 +72,7 @@ bool SimServer::slot_in_use(const SimServer& standby) const {
 }
 
 void SimServer::acknowledge_waiting() {
-  for (const auto& one : std::exchange(unacknowledged_, {})) acknowledge(one.row, one.end, epoch_);
+  for (const auto& one : std::exchange(unacknowledged_, {})) acknowledge(one, epoch_);
 }
 
 void SimServer::set_sync_names(SyncNames names) {
@@ -75,12 +80,14 @@ void SimServer::set_sync_names(SyncNames names) {
   acknowledge_waiting();
 }
 
-void SimServer::acknowledge(std::uint64_t row, Lsn end, std::uint64_t epoch) {
+void SimServer::acknowledge(const Waiting& commit, std::uint64_t epoch) {
   if (epoch != epoch_ || !writable()) return;
-  if (flushed_by_standbys(end)) {
-    watcher_.acknowledged(*this, row);
+  if (flushed_by_standbys(commit.end)) {
+    if (sync_names_.count > 0)
+      answers_until_ = std::max(answers_until_, commit.began + ha::times::answer_lease);
+    watcher_.acknowledged(*this, commit.row);
   } else {
-    unacknowledged_.push_back({row, end});
+    unacknowledged_.push_back(commit);
   }
 }
 

@@ -72,6 +72,8 @@ void SimServer::enter(Process process) {
     announce_not_writable();
     unacknowledged_.clear();
     confirmed_ = Lsn{};
+    gate_open_ = false;
+    answers_until_ = TimePoint{};
   }
   world_.trace(name_ + "/pg",
                fmt::format("{} timeline {} at {}{}",

@@ -189,6 +189,10 @@ class SimServer {
   void require_standbys(std::size_t count) noexcept { standbys_required_ = count; }
   // From now on commits wait for the standbys in `names`, as with synchronous_standby_names.
   void set_sync_names(SyncNames names);
+  void set_gate(bool open) noexcept { gate_open_ = open; }
+  bool is_gated() const noexcept { return !gate_open_ && sync_names_.count > 0; }
+  // Whether the server would answer a read now. Its commits stand for the module's probes.
+  bool answers() const noexcept;
 
   // ---- called by the agent, which can end before the answer comes ----
   void init(Child done, std::string system_id);
@@ -283,7 +287,8 @@ class SimServer {
   void settle_stop(TimePoint give_up, std::uint64_t epoch, Done done);
   void finish_promotion(TimelineId timeline_min, Done done);
   void stop_now(bool was_starting, Done done);
-  void acknowledge(std::uint64_t row, Lsn end, std::uint64_t epoch);
+  struct Waiting;
+  void acknowledge(const Waiting& commit, std::uint64_t epoch);
   void acknowledge_waiting();
   void greet(const SimServer& standby);
   bool slot_in_use(const SimServer& standby) const;
@@ -351,8 +356,11 @@ class SimServer {
   struct Waiting {
     std::uint64_t row;
     Lsn end;
+    TimePoint began;
   };
   std::vector<Waiting> unacknowledged_;
+  bool gate_open_ = false;
+  TimePoint answers_until_{};
   // The upstream that a fence has removed from the settings. A stream from it may still run.
   SimServer* dropped_upstream_ = nullptr;
   TimePoint listens_at_{};

@@ -86,7 +86,10 @@ NodeView SimServer::view() const {
     v.received = data_.end();
     v.streaming = streaming_;
   }
+  v.has_module = running();
   if (!running() || hung_) return v;
+  v.gate_open = gate_open_;
+  if (!unacknowledged_.empty()) v.gate_wait = world_.now() - unacknowledged_.front().began;
   v.server_version = 150004;
   v.start_time = fmt::format("2026-01-01 00:00:00.{:06}+00", pid_);
   if (standby) {

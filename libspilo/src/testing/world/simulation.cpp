@@ -203,6 +203,7 @@ Simulation::Simulation(Options options)
   watchers_.add(promotion_);
   watchers_.add(commits_);
   if (!options_.synchronous_mode.empty() && options_.checks_leases) watchers_.add(sync_commits_);
+  if (!options_.checks_leases && !options_.no_guard) watchers_.add(stale_reads_);
   watchers_.add(divergence_);
   watchers_.add(pause_);
   watchers_.add(standby_);

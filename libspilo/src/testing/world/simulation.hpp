@@ -192,6 +192,7 @@ class Simulation {
   SimDcs dcs_;
   Truth truth_;
   SplitBrainChecker split_brain_;
+  StaleReadChecker stale_reads_{truth_};
   TokenChecker token_;
   PositionChecker position_;
   PromotionChecker promotion_;

@@ -1,0 +1,196 @@
+// Holds back the answers of a primary that may have been replaced, or whose answer could rest on a
+// commit that no standby has.
+#include "module.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "access/xloginsert.h"
+#include "executor/executor.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "replication/syncrep.h"
+#include "storage/latch.h"
+#include "storage/lwlock.h"
+#include "tcop/tcopprot.h"
+#include "tcop/utility.h"
+#include "utils/guc.h"
+
+static ExecutorStart_hook_type previous_start;
+static ProcessUtility_hook_type previous_utility;
+
+static bool internal;   // a session of libspilo itself
+static bool writes;     // the transaction has begun a statement that can write
+static bool discarded;  // an answer was dropped, so no later one may follow
+// A confirmation that took longer than the lease still proves that the server had no successor
+// when the request arrived. So that request may answer for one further lease.
+static TimestampTz proven_request;
+static int64 proven_request_until;
+
+static bool is_gated(void) {
+  return MyBackendType == B_BACKEND && !internal && SyncRepStandbyNames[0] != '\0' &&
+         whereToSendOutput == DestRemote && IsNormalProcessingMode() && !RecoveryInProgress();
+}
+
+static void prove_request(int64 now) {
+  proven_request = GetCurrentStatementStartTimestamp();
+  proven_request_until = now + LEASE_LENGTH;
+}
+
+void note_confirmed_request(void) {
+  prove_request(lease_clock());
+}
+
+static void pause_after(int64 waited) {
+  const long milliseconds = Min(waited / 10000000, 20);
+  if (milliseconds == 0) {
+    pg_usleep(100);
+    return;
+  }
+  const int events = WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH;
+  (void)WaitLatch(MyLatch, events, milliseconds, PG_WAIT_EXTENSION);
+  ResetLatch(MyLatch);
+}
+
+typedef enum Interrupts {
+  THROW,         // a cancel request or a termination raises its error
+  RETURN,        // both end the wait
+  IGNORE_CANCEL  // only a termination ends it
+} Interrupts;
+
+// Waits until the server may answer. Returns false if an interrupt has ended the wait.
+static bool await_lease(Interrupts interrupts) {
+  if (gate_is_open()) return true;
+  const int64 began = lease_clock();
+  if (proven_request == GetCurrentStatementStartTimestamp() && began < proven_request_until &&
+      commits_are_confirmed())
+    return true;
+
+  for (int64 now = began; !gate_is_open(); now = lease_clock()) {
+    const int64 proven = renew_lease(now);
+    if (now < proven + LEASE_LENGTH) break;
+    if (proven >= began) {
+      prove_request(now);
+      break;
+    }
+    if (interrupts == THROW) CHECK_FOR_INTERRUPTS();
+    if (ProcDiePending || (QueryCancelPending && interrupts == RETURN)) return false;
+    pause_after(now - began);
+  }
+  return true;
+}
+
+// Returns a field of an error or a notice. Empty: the message lacks it.
+static const char* field_of(const char* body, char name) {
+  for (; *body != '\0'; body += strlen(body) + 1)
+    if (*body == name) return body + 1;
+  return "";
+}
+
+// Class 57 has the cancellations, and the warnings about the end of the server.
+static bool tells_of_data(const char* error) {
+  const char* severity = field_of(error, 'V');
+  return strncmp(field_of(error, 'C'), "57", 2) != 0 && strcmp(severity, "FATAL") != 0 &&
+         strcmp(severity, "PANIC") != 0;
+}
+
+// A write that changes nothing has no commit that waits. But it can have met a row that no standby
+// has: its client may be repeating a commit that was terminated.
+static bool await_rows_of_write(void) {
+  return !writes || commits_are_confirmed() || await_standbys(write_probe());
+}
+
+static bool admits_error(void) {
+  static const char cancelled[] =
+      "SERROR\0VERROR\0C57014\0Mcanceling statement due to user request\0";
+  // The abort that follows begins with the same two calls. A wait must not hold such a lock.
+  LWLockReleaseAll();
+  XLogResetInsertion();
+  if (await_lease(RETURN)) return await_rows_of_write();
+  if (!ProcDiePending) send_message('E', cancelled, sizeof cancelled);
+  QueryCancelPending = false;
+  return false;
+}
+
+static bool admits_completion(void) {
+  // After the commit, an error would tell the client that its statement had no effect.
+  const bool committed = !IsTransactionState();
+  if (!await_lease(committed ? IGNORE_CANCEL : THROW)) return false;
+  const bool commit_waits = XactLastRecEnd != InvalidXLogRecPtr && GetTopTransactionIdIfAny() != 0;
+  return commit_waits || await_rows_of_write();
+}
+
+static bool admits(char type, const char* body, size_t length) {
+  // The rows wait in PostgreSQL's buffer of 8 kB, so one look at the clock serves several of them.
+  static size_t unchecked_bytes;
+  const bool follows_row = unchecked_bytes > 0;
+  unchecked_bytes = type == 'D' || type == 'd' ? unchecked_bytes + length + 1 : 0;
+  if (follows_row && unchecked_bytes > 0 && unchecked_bytes < 4096) return true;
+  unchecked_bytes = Min(unchecked_bytes, 1);
+
+  switch (type) {
+    case 'D':  // DataRow
+    case 'd':  // CopyData
+    case 'T':  // RowDescription
+    case 't':  // ParameterDescription
+    case 'V':  // FunctionCallResponse
+      return !is_gated() || await_lease(THROW);
+    case 'C':  // CommandComplete
+      return !is_gated() || admits_completion();
+    case 'E':  // ErrorResponse. Outside a transaction it tells nothing about the data.
+      return !is_gated() || !IsTransactionState() || !tells_of_data(body) || admits_error();
+    case 'N':  // NoticeResponse. PostgreSQL's own notices can come while it holds locks.
+      return !is_gated() || InterruptHoldoffCount > 0 || CritSectionCount > 0 ||
+             !tells_of_data(body) || await_lease(RETURN);
+    default:
+      return true;
+  }
+}
+
+bool gate_admits(char type, const char* body, size_t length) {
+  if (discarded) return false;
+  if (type == 'Z' && body[0] != 'T') writes = false;
+  if (admits(type, body, length)) return true;
+  // A ReadyForQuery without the answer could pass for a success. PostgreSQL closes the connection
+  // in the same way when it terminates the wait of a commit.
+  discarded = ProcDiePending;
+  return false;
+}
+
+// A statement waits before it begins, too. It then changes nothing on a replaced primary, and
+// statement_timeout can end the wait.
+static void begin_statement(bool can_write) {
+  writes = writes || can_write;
+  if (is_gated() && InterruptHoldoffCount == 0) await_lease(THROW);
+}
+
+static void on_start(QueryDesc* query, int flags) {
+  begin_statement(query->operation != CMD_SELECT || query->plannedstmt->hasModifyingCTE);
+  (previous_start ? previous_start : standard_ExecutorStart)(query, flags);
+}
+
+static void on_utility(UTILITY_PARAMETERS) {
+  if (!IsA(plan->utilityStmt, TransactionStmt) && is_gated())
+    begin_statement(GetCommandLogLevel(plan->utilityStmt) <= LOGSTMT_MOD);
+  (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
+}
+
+static bool check_internal(bool* value, void** extra, GucSource source) {
+  return !*value || source == PGC_S_CLIENT;
+}
+
+void gate_init(void) {
+  DefineCustomBoolVariable("spilo.internal",
+                           "Lets a session of libspilo get answers without the standbys.",
+                           NULL,
+                           &internal,
+                           false,
+                           PGC_BACKEND,
+                           GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE | GUC_NO_SHOW_ALL,
+                           check_internal,
+                           NULL,
+                           NULL);
+  previous_start = ExecutorStart_hook;
+  ExecutorStart_hook = on_start;
+  previous_utility = ProcessUtility_hook;
+  ProcessUtility_hook = on_utility;
+}
