@@ -99,7 +99,7 @@ if(SPILO_BUILD_PROGRAMS)
 endif()
 
 # Builds everything that `cmake --install` copies. Tests are not part of it.
-add_custom_target(installed DEPENDS ${components} spilo_c spilo_guard_program)
+add_custom_target(installed DEPENDS ${components} spilo_c spilo_guard_program spilo_module)
 if(SPILO_BUILD_PROGRAMS)
   add_dependencies(installed spiloctl spilod spilo_appliance spilo_backup spilo_router spilo_rollout spilo_setup)
 endif()

@@ -107,6 +107,9 @@ if(NOT SPILO_INSTALL)
 endif()
 install(TARGETS spilo_guard_program RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/spilo COMPONENT programs ${if_built})
 
+add_subdirectory(module)
+add_dependencies(spilo_pg spilo_module)
+
 # The places where a node looks for the guard.
 set(guard ${CMAKE_INSTALL_FULL_LIBEXECDIR}/spilo/spilo-guard)
 file(RELATIVE_PATH from_library ${CMAKE_INSTALL_FULL_LIBDIR} ${guard})

@@ -30,6 +30,9 @@ void _PG_init(void) {
             errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
             errmsg("the module of libspilo must be loaded by shared_preload_libraries"));
 
+  // The user's libraries come first: some refuse to load after a module that has set a hook.
+  load_configured_libraries();
+
   DefineCustomIntVariable("spilo.module",
                           "Shows the version of libspilo's server module.",
                           NULL,

@@ -10,6 +10,9 @@ extern void subscription_init(void);
 extern void lease_init(void);
 extern void session_init(void);
 
+// libraries.c: loads the shared_preload_libraries of the configuration files.
+extern void load_configured_libraries(void);
+
 // module.c: sends a message to the client, past the calls below.
 extern int send_message(char type, const char* body, size_t length);
 

@@ -1,9 +1,9 @@
 # Sourced by other scripts: installs what a fresh Debian 12, Debian 13 or Ubuntu 24.04 lacks, as root or with sudo. `boost`, `server`
-# (PostgreSQL) and `wal2json` are not names of packages: which packages they stand for depends on the release.
+# (PostgreSQL), `headers` (of the installed servers) and `wal2json` are not names of packages: what they stand for depends on the release.
 source "$(dirname "${BASH_SOURCE[0]}")/../../examples/postgres_programs.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 build_packages=(cmake make ninja-build g++ pkg-config boost libpq-dev
-  libfmt-dev libcli11-dev libssl-dev libyaml-cpp-dev libsqlite3-dev libzookeeper-st-dev doctest-dev server util-linux procps file dpkg-dev)
+  libfmt-dev libcli11-dev libssl-dev libyaml-cpp-dev libsqlite3-dev libzookeeper-st-dev doctest-dev server headers util-linux procps file dpkg-dev)
 # What examples/kubernetes/cluster.sh needs beside the programs of Kubernetes.
 pod_packages=(containerd runc containernetworking-plugins busybox-static iptables conntrack iproute2 jq openssl curl etcd-server)
 wheel_packages=(python3-build python3-setuptools python3-wheel) # for libspilo/python/build_wheel.sh
@@ -16,7 +16,7 @@ full_packages=(clang libclang-rt-dev clang-format clang-tidy shellcheck mypy ipr
   mmdebstrap less nano systemd-container etcd-client "${pod_packages[@]}")
 # Only for tests with the label `long`.
 long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java libhikaricp-java python3-psycopg nodejs keepalived
-  golang-go golang-github-lib-pq-dev python3-asyncpg python3-django python3-sqlalchemy rpm rpmlint)
+  golang-go golang-github-lib-pq-dev python3-asyncpg python3-django python3-sqlalchemy rpm rpmlint valgrind)
 
 is_installed() {
   case "$1" in
@@ -34,7 +34,15 @@ boost_packages() {
   else echo libboost1.81-dev libboost-json1.81-dev libboost-url1.81-dev; fi
 }
 
+major_of_release() { apt-cache depends postgresql | grep -oP 'postgresql-\K[0-9]+' | sed -n 1p; }
+
 install_packages() {
+  local package others=()
+  for package in "$@"; do [ "$package" = headers ] || others+=("$package"); done
+  install_with_apt "${others[@]}" || return 1
+  [ ${#others[@]} = $# ] || install_headers_of_servers
+}
+install_with_apt() {
   local missing=() names=() boost=() package
   for package in "$@"; do
     is_installed "$package" || missing+=("$package")
@@ -57,7 +65,7 @@ install_packages() {
     case "$package" in
       boost) read -ra boost < <(boost_packages) && names+=("${boost[@]}") ;;
       server) names+=(postgresql) ;;
-      wal2json) names+=("$(apt-cache depends postgresql | grep -o 'postgresql-[0-9]\+' | sed -n 1p)-wal2json") ;;
+      wal2json) names+=("postgresql-$(major_of_release)-wal2json") ;;
       *) names+=("$package") ;;
     esac
   done
@@ -229,6 +237,64 @@ unpack_s3() {
   "${apt[@]}" download python3-moto && apt-get -q -o APT::Sandbox::User= download "${packages[@]}" || return 1
   for file in *.deb; do dpkg -x "$file" root || return 1; done
   PYTHONPATH=$PWD/root/usr/lib/python3/dist-packages /usr/bin/python3 -c 'import moto.server'
+}
+
+# install_server_headers MAJOR [CPU]: unpacks the headers that the server module needs, unless they
+# are there already. CPU is x86_64 or aarch64. Says why if it fails.
+headers_root=$consul_cache/headers
+install_server_headers() {
+  local major=$1 cpu=${2:-$(uname -m)} become=() scratch status=0
+  local target=$headers_root/$cpu/$major
+  [ ! -e "$target" ] || return 0
+  [[ $cpu != "$(uname -m)" || ! -e /usr/include/postgresql/$major/server/postgres.h ]] || return 0
+  [ "$(id -u)" = 0 ] || become=(sudo)
+  echo "unpacking: the server headers of PostgreSQL $major (into $target)"
+  scratch=$(mktemp -d)
+  (
+    cd "$scratch" &&
+      { headers_of_this_release || headers_of_conda || headers_of_other_release; } &&
+      chmod -R a+rX headers && "${become[@]}" mkdir -p "${target%/*}" &&
+      "${become[@]}" cp -r headers "${target%/*}/.$major.$$" &&
+      "${become[@]}" mv -T "${target%/*}/.$major.$$" "$target"
+  ) >"$scratch/log" 2>&1 || [ -e "$target" ] || {
+    tail -n 3 "$scratch/log"
+    echo "Neither apt nor micromamba has the server headers of PostgreSQL $major for $cpu." \
+      "Add PostgreSQL's own repository to apt, or install micromamba."
+    status=1
+  } >&2
+  rm -rf "$scratch"
+  return $status
+}
+# These functions create the directory `headers`.
+headers_of_package() { # headers_of_package APT_COMMAND…
+  "$@" download "postgresql-server-dev-$major" && dpkg -x postgresql-server-dev-*.deb package &&
+    mv "package/usr/include/postgresql/$major/server" headers
+}
+headers_of_this_release() {
+  [ "$cpu" = "$(uname -m)" ] && headers_of_package apt-get -q -o APT::Sandbox::User=
+}
+# The headers of a beta version fit only the same build, and the tests take 19 from Debian.
+headers_of_conda() {
+  [ "$major" -lt 19 ] && micromamba create -y -q --no-deps -p "$PWD/conda" -c conda-forge \
+    --platform "linux-${cpu#x86_}" "libpq=$major" && mv conda/include/server headers
+}
+headers_of_other_release() {
+  local -A suites=([13]=bullseye [15]=bookworm [17]=trixie [18]=forky [19]=experimental)
+  local -A architectures=([x86_64]=amd64 [aarch64]=arm64)
+  local work apt
+  [ -n "${suites[$major]:-}" ] && TMPDIR=$PWD other_suite "${suites[$major]}" || return 1
+  apt+=(-o "APT::Architecture=${architectures[$cpu]}" -o "APT::Architectures=${architectures[$cpu]}")
+  "${apt[@]}" update && headers_of_package "${apt[@]}"
+}
+released_majors=(13 14 15 16 17 18) # the packages have a module for each of them
+# Installs the headers of each version below /usr/lib/postgresql. Only the newest one must succeed.
+install_headers_of_servers() {
+  local program major
+  for program in /usr/lib/postgresql/*/bin/postgres; do
+    major=$(cut -d / -f 5 <<<"$program")
+    [[ ! $major =~ ^1[3-9]$ ]] || install_server_headers "$major" ||
+      [ "$program" != "$(postgres_programs)/postgres" ] || return 1
+  done
 }
 
 # The driver `pg` is only unpacked, because its package conflicts with a Node.js that is not Debian's.

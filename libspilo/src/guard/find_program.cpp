@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <vector>
 
+#include "guard/places.hpp"
 #include "guard/process_guard.hpp"
 
 // See guard/place.hpp. The address is null if no file of the program includes that header.
@@ -50,7 +51,7 @@ std::string directory_of_header() {
 
 }  // namespace
 
-Result<std::string> find_guard_program() {
+std::vector<std::string> guard::places_of_program() {
   std::vector<std::string> places;
   if (const char* named = std::getenv("SPILO_GUARD_PATH"); named != nullptr && named[0] != '\0')
     places.emplace_back(named);
@@ -73,9 +74,12 @@ Result<std::string> find_guard_program() {
   // The packages install below /usr, whichever prefix their build had.
   constexpr std::string_view packaged = "/usr/libexec/spilo/spilo-guard";
   if (places.back() != packaged) places.emplace_back(packaged);
+  return places;
+}
 
+Result<std::string> find_guard_program() {
   std::string tried;
-  for (const auto& place : places) {
+  for (const auto& place : guard::places_of_program()) {
     if (::access(place.c_str(), X_OK) == 0) return place;
     tried += (tried.empty() ? "" : ", ") + place;
   }

@@ -184,6 +184,10 @@ struct NodeView {
   // The slots in synchronized_standby_slots, as PostgreSQL shows it.
   std::vector<std::string> awaited_slots = {};
   bool synchronizes_slots = false;  // sync_replication_slots is on
+  // The running postmaster has reported the server module. This stays true while it does not answer.
+  bool has_module = false;
+  // Why a server that answers lacks the module. Empty: it has the module, or only needs a restart.
+  std::string module_problem = {};
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }

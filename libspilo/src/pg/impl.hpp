@@ -50,6 +50,7 @@
 #include "server/login_check.hpp"
 #include "server/postmaster.hpp"
 #include "server/server_log.hpp"
+#include "server/server_module.hpp"
 #include "server/silent_readers.hpp"
 #include "server/sync_commits.hpp"
 #include "settings/configuration.hpp"
@@ -137,6 +138,9 @@ struct PgController::Impl {
   // Fails if the lease has expired, because the server must not accept writes then.
   Result<void> may_write(std::string_view what) const;
   Result<pid_t> spawn_postmaster(bool as_primary, std::vector<std::string> more = {});
+  // Like wait_until_ready(), but starts the server again if it can't load the server module.
+  // `instead`: the settings of this start, if they are not the present ones.
+  Async<void> finish_start(Launch launch, bool only_replay, Settings* instead = nullptr);
   Async<void> wait_until_ready(TimePoint deadline, bool only_replay = false);
   Async<void> stop_server(ha::StopMode mode,
                           bool checkpoint_first,
@@ -363,6 +367,7 @@ struct PgController::Impl {
   Tablespaces tablespaces{places, clock, background};
   NewCopy copy{places, data, clock, background, log};
   Programs programs{options, clock};
+  ServerModule server_module{places, programs, clock, background, log};
   Postmaster postmaster{places, background, log, [this] { session.forget_server(); }};
   LocalSession session{options, postmaster, clock, background, log};
   LoginCheck logins{session, server_log, clock, background, log};

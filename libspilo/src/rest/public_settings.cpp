@@ -61,6 +61,7 @@ void filter_parameter(std::string_view written, json::Value& value) {
                 "io_method",
                 "listen_addresses",
                 "password_encryption",
+                "spilo.module",
                 "ssl_min_protocol_version",
                 "synchronous_commit",
                 "synchronous_standby_names",

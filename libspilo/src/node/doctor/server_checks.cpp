@@ -45,6 +45,17 @@ void check_commits(Findings& out, const ServerFacts& server) {
                   name));
 }
 
+void check_module(Findings& out, const NodeView& node) {
+  // Without server_version, the agent's last observation had no answer of the server.
+  if (node.has_module || node.server_version == 0) return;
+  out.add(check::server_module,
+          "PostgreSQL runs without the server module, so a failover can lose a cancelled commit, "
+          "and the router can't move sessions.",
+          node.module_problem.empty()
+              ? "Run `spiloctl restart --rolling --pending`."
+              : fmt::format("Cause: {}. Then restart this member.", node.module_problem));
+}
+
 void check_standby_names(Findings& out, const ClusterView& view, const NodeView& node) {
   for (const auto& member : view.members) {
     auto named = node.wal_senders;
@@ -237,6 +248,7 @@ void check_server(Findings& out,
                     "The agent has not read the cluster's configuration.",
                     "Run `spiloctl why`.");
 
+  check_module(out, *status.node);
   check_plugins(out, *status.cluster->config, server);
   check_archive(out, options, status, server);
   // A replica reports only problems, such as a repository that is not the cluster's.

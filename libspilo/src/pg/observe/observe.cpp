@@ -109,6 +109,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     logins.report(view);
   }
   observer.complete(view, *contact);
+  if (contact->answered) server_module.report(view);
 
   if (!task_running) archive.end_own_wal_first(view);
   if (!task_running && view.role == NodeView::Role::replica && !view.streaming)

@@ -74,6 +74,7 @@ void Observer::look_for_server(NodeView& view) {
 }
 
 void Observer::report_down(NodeView& view) {
+  settings_of_ = 0;
   if (postmaster_.pid() != 0 || !postmaster_.left_nothing()) postmaster_.ended(postmaster_.pid());
   const bool waits =
       !postmaster_.left_nothing() && guard::server_processes_exist(options_.data_dir.c_str());
@@ -259,6 +260,7 @@ boost::asio::awaitable<std::optional<Observer::Contact>> Observer::look_at_serve
 }
 
 void Observer::complete(NodeView& view, const Contact& contact) {
+  view.has_module = has_module_ && settings_of_ == contact.file.pid;
   look_at_address(view, contact.file);
   look_at_wal_timeline(view, contact.file.pid, contact.answered);
 }

@@ -193,6 +193,8 @@ class Observer {
   // True if this standby has stopped its replay, because the primary has higher parameters. Only
   // noted while the cluster is paused: otherwise the server is restarted.
   bool replay_lacks_parameters_ = false;
+  pid_t settings_of_ = 0;           // the postmaster whose settings were read last
+  bool has_module_ = false;         // of that postmaster
   bool started_as_before_ = false;  // see NodeView::started_as_before
 };
 

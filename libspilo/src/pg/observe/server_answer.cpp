@@ -102,7 +102,8 @@ SELECT r.rec,
     WHERE name = 'synchronous_commit' AND error IS NULL ORDER BY seqno DESC LIMIT 1) END,
   r.rec AND current_setting('recovery_min_apply_delay') <> '0',
   lower(current_setting('synchronized_standby_slots', true)),
-  current_setting('sync_replication_slots', true) = 'on'
+  current_setting('sync_replication_slots', true) = 'on',
+  CASE WHEN $1::boolean THEN EXISTS (SELECT FROM pg_settings WHERE name = 'spilo.module') END
 FROM (SELECT pg_is_in_recovery() AS rec OFFSET 0) r LEFT JOIN pg_stat_wal_receiver w ON true)";
 
 enum Column : std::size_t {
@@ -139,7 +140,8 @@ enum Column : std::size_t {
   synchronous_commit,
   delays_replay,
   standby_slots,
-  synchronizes_slots
+  synchronizes_slots,
+  has_module
 };
 
 // True if the postmaster has synchronous_standby_names on its command line, which overrides all files.
@@ -226,7 +228,7 @@ Async<void> Observer::ask_server(NodeView* view, const PostmasterFile& file, Tim
 }
 
 Async<void> Observer::ask_connection(Connection* connection, NodeView* view, TimePoint deadline) {
-  const bool with_settings = pending_.is_due(clock_.now());
+  const bool with_settings = pending_.is_due(clock_.now()) || settings_of_ != view->postmaster_pid;
   std::string names = "{";
   for (const auto& [name, value] : configuration_.settings().fixed)
     names += (names.size() > 1 ? "," : "") + name;
@@ -502,6 +504,8 @@ void Observer::take_settings(const Rows& rows, NodeView& view, bool with_setting
       return configuration_.on_command_line(name);
     };
     pending_.take(rows.text(0, Column::settings_json), next_value, clock_.now());
+    settings_of_ = view.postmaster_pid;
+    has_module_ = rows.is_true(0, Column::has_module);
   }
 
   // If the server has reloaded its configuration since the last observation, the next one also

@@ -78,6 +78,7 @@ Async<void> PgController::Impl::prepare_start(bool as_primary,
   if (configuration.settings().depends_on_role) apply_settings(role_of(as_primary, wanted));
   auto valid = co_await configuration.validate(wanted);
   if (valid.has_error()) co_return valid.error();
+  co_await server_module.prepare(deadline);
   auto signals = standby_signal(options.data_dir, !as_primary);
   // A stop during the replay makes the control file clean, although the replay before the crash may have
   // got further. So note the crash.
@@ -141,13 +142,18 @@ Async<void> PgController::Impl::start_server(bool as_primary,
     if (allowed.has_error()) co_return allowed.error();
   }
 
-  const auto pid = spawn_postmaster(as_primary, more);
+  const auto pid = spawn_postmaster(as_primary, server_module.added_to(more));
   if (pid.has_error()) co_return pid.error();
   sync_commits.note_start();
   pending.ask_again();
   observer.note_started_as_before(false);
 
-  auto ready = co_await wait_until_ready(deadline, only_replay);
+  Launch launch;
+  launch.as_primary = as_primary;
+  launch.following = std::move(wanted);
+  launch.more = std::move(more);
+  launch.deadline = deadline;
+  auto ready = co_await finish_start(launch, only_replay);
   if (ready.has_value()) configuration.refuse("its changed configuration", "");
   if (ready.has_value() || !refused_start) co_return ready;
   if (const auto other = postmaster.live()) {
@@ -158,12 +164,25 @@ Async<void> PgController::Impl::start_server(bool as_primary,
     co_return Result<void>{};
   }
 
-  Launch again;
-  again.as_primary = as_primary;
-  again.following = std::move(wanted);
-  again.more = std::move(more);
-  again.deadline = deadline;
-  co_return co_await start_as_before(std::move(again), ready.error());
+  co_return co_await start_as_before(std::move(launch), ready.error());
+}
+
+Async<void> PgController::Impl::finish_start(Launch launch, bool only_replay, Settings* instead) {
+  for (;;) {
+    auto ready = co_await wait_until_ready(launch.deadline, only_replay);
+    if (ready.has_value() || !refused_start || !server_module.choose_other(server_log.words()))
+      co_return ready;
+
+    refused_start = false;
+    if (launch.as_primary) {
+      const auto allowed = may_write("start PostgreSQL as the primary");
+      if (allowed.has_error()) co_return allowed;
+    }
+    if (instead != nullptr) configuration.swap(*instead);
+    const auto pid = spawn_postmaster(launch.as_primary, server_module.added_to(launch.more));
+    if (instead != nullptr) configuration.swap(*instead);
+    if (pid.has_error()) co_return pid.error();
+  }
 }
 
 // Starts the server with the configuration that it accepted last, because it may have refused to
@@ -182,13 +201,14 @@ Async<void> PgController::Impl::start_as_before(Launch launch, Error refusal) {
     possible = may_write("start PostgreSQL as the primary");
   configuration.swap(*before);
 
-  auto started = possible.has_value() ? spawn_postmaster(launch.as_primary, launch.more)
-                                      : Result<pid_t>(possible.error());
+  auto started = possible.has_value()
+                     ? spawn_postmaster(launch.as_primary, server_module.added_to(launch.more))
+                     : Result<pid_t>(possible.error());
   configuration.swap(*before);
 
   Result<void> ready;
   if (started.has_value())
-    ready = co_await wait_until_ready(launch.deadline);
+    ready = co_await finish_start(launch, false, &*before);
   else
     ready = started.error();
 

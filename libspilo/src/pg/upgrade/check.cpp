@@ -15,6 +15,7 @@
 #include "datadir/linked_places.hpp"
 #include "model/codec.hpp"
 #include "server/postmaster.hpp"
+#include "server/server_module.hpp"
 #include "survey/library_search.hpp"
 #include "upgrade/backup_trial.hpp"
 #include "upgrade/new_server.hpp"
@@ -102,6 +103,7 @@ class Examination {
 
     const auto programs = co_await find_both_versions(work_);
     if (programs.has_error()) co_return programs.error();
+    if (find_module(found.major).has_value()) count(find_module(work_.record.to));
     const auto usable = look_at_paths(*programs);
     if (usable.has_error() || room.has_error()) co_return usable;
     NewServer server(work_, *programs);
