@@ -24,7 +24,7 @@ mapfile -t public < <(find libspilo/include -name '*.hpp')
 mapfile -t library < <(find libspilo backends -name '*.?pp')
 mapfile -t pages < <(find README.md libspilo backends cli examples tests -name '*.md')
 mapfile -t all < <(find libspilo backends cli examples tests -name '*.?pp')
-mapfile -t in_c < <(find libspilo/include examples/embedding tests/front tests/released -name '*.[ch]')
+mapfile -t in_c < <(find libspilo/include libspilo/module examples/embedding tests/front tests/released -name '*.[ch]')
 
 rule "the pure layers touch no Asio, thread, clock, chance, file or environment" \
   'boost/asio|<thread>|<random>|<fstream>|<filesystem>|steady_clock|system_clock|[^_a-z]getenv\(' "${pure[@]}"

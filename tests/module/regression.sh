@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# regression.sh BIN [--valgrind]: PostgreSQL's own regression tests, on a primary that has the server
+# module and a synchronous standby. The tests come from Debian's source package of the server.
+# With --valgrind, each memory error whose stack has a function of the module fails the test.
+set -uo pipefail
+BIN=$1 STORE=sqlite SCENARIO=regression
+here=$(cd "$(dirname "$0")" && pwd)
+source "$here/../support/install.sh"
+source "$here/../../examples/cluster.sh"
+source "$here/../integration/checks.sh"
+major=$(cut -d / -f 5 <<<"$PG_BIN")
+version=$(dpkg-query -W -f '${Version}' "postgresql-$major") || skip "the server is not Debian's"
+[ $# = 1 ] || command -v valgrind >/dev/null || skip "Valgrind is not installed"
+
+fetch_source() {
+  local work apt status
+  other_suite "$(. /etc/os-release && echo "$VERSION_CODENAME")" || return 1
+  # The machine's own sources include the security updates.
+  cp /etc/apt/sources.list.d/* /etc/apt/sources.list "$work/sources" 2>/dev/null
+  sed -i 's/^deb /deb-src /; s/^Types: .*/Types: deb-src/' "$work"/sources/*
+  "${apt[@]}" update >/dev/null 2>&1
+  "${apt[@]}" source --download-only "postgresql-$major=$version" &&
+    tar -xf postgresql-*.orig.tar.* --strip-components=1 --wildcards \
+      '*/src/test/regress' '*/src/tools/valgrind.supp'
+  status=$?
+  rm -rf "$work"
+  return $status
+}
+
+build_test_library() {
+  local headers
+  install_server_headers "$major" || return 1
+  for headers in "/usr/include/postgresql/$major/server" "$headers_root/$(uname -m)/$major"; do
+    [ ! -d "$headers" ] || break
+  done
+  cp "$PG_BIN"/../lib/{autoinc,refint}.so "$tests" &&
+    cc -shared -fPIC -O1 -w -fno-strict-aliasing -fwrapv -D_GNU_SOURCE -I "$headers" \
+      "$tests/regress.c" -o "$tests/regress.so"
+}
+
+start() { # start NODE [WRAPPER…]
+  (become "${@:2}" "$PG_BIN/postgres" -D "$WORK/$1/data" -p "${PG_PORT[$1]}" -k "$WORK" \
+    "--shared_preload_libraries=$BIN/spilo-module-$major.so" >"$WORK/$1.log" 2>&1 </dev/null) &
+  need "the $1 starts" soon "$PG_BIN/pg_isready" -q -h 127.0.0.1 -p "${PG_PORT[$1]}"
+}
+gives() { [ "$(sql primary "$2")" = "$1" ]; }
+
+cluster_create primary standby
+cd "$WORK" || exit 1
+tests=$WORK/src/test/regress
+fetch_source || skip "apt has no source package of PostgreSQL $version"
+need "the library of the tests" build_test_library
+[ "$(id -u)" != 0 ] || chown -R "$server_user" "$WORK/src"
+
+wrapper=()
+[ $# = 1 ] || wrapper=(valgrind -q --leak-check=no --num-callers=6 --fullpath-after=
+  "--suppressions=$WORK/src/tools/valgrind.supp" "--log-file=$WORK/primary/valgrind.%p")
+need "initdb" as_user "$PG_BIN/initdb" -N -A trust -U postgres -E UTF8 --locale=C \
+  -D primary/data >/dev/null
+printf '%s\n' 'fsync = off' 'max_prepared_transactions = 2' 'jit = off' \
+  "synchronous_standby_names = '*'" >>primary/data/postgresql.conf
+start primary "${wrapper[@]}"
+need "a base backup" as_user "$PG_BIN/pg_basebackup" -RN -c fast -D standby/data \
+  -d "$(conninfo primary)"
+start standby
+need "the standby is synchronous" soon gives sync 'SELECT sync_state FROM pg_stat_replication'
+need "the module is loaded" gives 1 "SELECT count(*) FROM pg_settings WHERE name = 'spilo.module'"
+
+cd "$tests" || exit 1
+check "the regression tests pass" as_user "$PG_BIN/../lib/pgxs/src/test/regress/pg_regress" \
+  "--bindir=$PG_BIN" --host=127.0.0.1 "--port=${PG_PORT[primary]}" --user=postgres \
+  "--dlpath=$tests" --max-connections=4 --schedule=parallel_schedule
+[ ! -s regression.diffs ] || head -n 300 regression.diffs
+check "the standby has survived" gives sync 'SELECT sync_state FROM pg_stat_replication'
+[ $# = 1 ] || check "Valgrind finds no error in the module" eval \
+  '! grep -B 8 -E "spilo-module|libspilo/module/" "$WORK"/primary/valgrind.*'
+exit $failed
