@@ -68,8 +68,10 @@ compile() {
 }
 
 make_packages() {
+  local major
   "$top/cmake/packages.sh" "$build" "$files"
   [[ $arm64 = yes && $(uname -m) != aarch64 ]] && grep -qx 'SPILO_PORTABLE:BOOL=ON' "$build/CMakeCache.txt" || return 0
+  for major in "${released_majors[@]}"; do install_server_headers "$major" aarch64; done
   "$top/cmake/arm64/build.sh" "$build-arm64"
   "$top/cmake/packages.sh" "$build-arm64" "$files"
 }
@@ -99,6 +101,7 @@ check_versions
 choose_engine
 helm=$(kubernetes_program helm) || fail "helm is not in the PATH; install Helm"
 install_packages "${wheel_packages[@]}" rpm
+for major in "${released_majors[@]}"; do install_server_headers "$major"; done
 
 # The files get their final place together, so a failed run leaves no incomplete release.
 umask 022

@@ -1,7 +1,7 @@
 # Functions that run a cluster of spilod nodes on this machine, for quickstart.sh and the integration tests.
 #
 # The script that sources this file sets:
-#   BIN               directory of spilod, spilo-guard and spilo-writer
+#   BIN               directory of spilod, spilo-guard, the server modules and spilo-writer
 #   STORE             name of a file in stores/, without .sh
 #   SCOPE             name of the cluster to which the next new nodes belong (demo); several clusters can share WORK and the store
 #   REPLICATION_SETTINGS  empty for libspilo's defaults. If it is not set, the cluster is asynchronous, as most tests need it

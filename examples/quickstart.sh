@@ -51,7 +51,7 @@ WORK=$(mktemp -d /tmp/spilo-quickstart-XXXXXX)
 # If this script runs as root, the nodes run as another user. That user might have no access to our home directory, so copy the programs.
 mkdir "$WORK/bin"
 chmod 755 "$WORK" "$WORK/bin"
-cp "$build"/bin/{spilod,spilo-guard,spiloctl,spilo-writer} "$WORK/bin/"
+cp "$build"/bin/{spilod,spilo-guard,spilo-module-*.so,spiloctl,spilo-writer} "$WORK/bin/"
 BIN=$WORK/bin
 
 finish() {

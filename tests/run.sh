@@ -89,6 +89,9 @@ if [ "$(count_tests build "${selected[@]}" -L '^basic$')" != "$count" ]; then
   install_newer
   for major in 15 18; do install_postgres_major "$major" || echo "The tests of major upgrades are skipped."; done
   [ "$level" = full ] || install_postgres_major 19 || echo "The tests with PostgreSQL 19 are skipped."
+  # Some tests install their server themselves, but its module must be built before.
+  for major in "${released_majors[@]}"; do install_server_headers "$major" || true; done
+  [ "$level" = full ] || install_server_headers 19 || true
   install_monitoring
   install_kubernetes
 fi

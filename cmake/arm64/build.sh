@@ -45,6 +45,7 @@ make_sysroot() {
 }
 
 install_packages "${build_packages[@]}" g++-aarch64-linux-gnu qemu-user
+install_server_headers 15 aarch64 # the version of Debian 12
 [ -d "$sysroot" ] || make_sysroot
 cmake -S "$top" -B "$build" -G Ninja --toolchain "$top/cmake/arm64/toolchain.cmake" \
   -DCMAKE_SYSROOT="$sysroot"

@@ -66,9 +66,10 @@ build_image() {
 
 # Compiles the programs of the image, and sets `package`.
 make_package() {
-  local name owner compilers=() as_user=()
+  local name major owner compilers=() as_user=()
   for name in "${build_packages[@]}"; do [ "$name" = server ] || compilers+=("$name"); done
   install_packages "${compilers[@]}"
+  for major in ${majors[*]:-$(major_of_release)}; do install_server_headers "$major"; done
   # Under sudo, build as the user who called sudo. Otherwise the files would belong to root, and the user's next build would fail.
   owner=$(stat -c %U "$top")
   [ "$(id -u)" != 0 ] || [ "$owner" != "${SUDO_USER:-root}" ] || [ "$owner" = root ] || as_user=(sudo -u "$owner")

@@ -91,6 +91,8 @@ for extension in "${extensions[@]}"; do
 done
 for major in $(printf '%s\n' "${majors[@]}" | sort -n); do
   [ -x "/usr/lib/postgresql/$major/bin/postgres" ] || fail "PostgreSQL $major is not installed here"
+  [ -e "$programs/usr/libexec/spilo/spilo-module-$major.so" ] ||
+    fail "the package spilo has no server module for PostgreSQL $major; run libspilo/module/headers.sh $major, and build it again"
   add "/usr/lib/postgresql/$major" "/usr/share/postgresql/$major"
   # Leave out headers, manuals and PostgreSQL's JIT compiler. The compiler is larger than everything else in the image.
   rm -rf "$target/usr/lib/postgresql/$major"/lib/{bitcode,pgxs,llvmjit*} "$target/usr/share/postgresql/$major/man"

@@ -32,7 +32,7 @@ source examples/cluster.sh
 WORK=$(mktemp -d /tmp/spilo-router-demo-XXXXXX)
 BIN=$WORK/bin
 # The servers run as another user, who might have no access to the build directory.
-install -D -t "$BIN" "$build"/bin/{spilod,spilo-guard,spiloctl,spilo-router}
+install -D -t "$BIN" "$build"/bin/{spilod,spilo-guard,spilo-module-*.so,spiloctl,spilo-router}
 router="" pgbench="" port="" status_port="" clients=8 failed=0
 
 finish() {

@@ -228,7 +228,7 @@ def left_behind(node: Node) -> list[str]:
     expected = {
         "lost+found",
         "moved-away",
-        *(f"data{end}" for end in ("", ".log", ".guard.log", ".lock", ".pgpass")),
+        *(f"data{end}" for end in ("", ".log", ".guard.log", ".lock", ".pgpass", ".module.so")),
     }
     files = [path for path in node.disk.top.iterdir() if path.name not in expected]
     files += node.temporary.iterdir()

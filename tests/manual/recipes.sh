@@ -13,7 +13,7 @@ source "$here/machines.sh"
 # All files are in memory, and vanish with the namespaces. Copy first, because the source tree can lie below /mnt.
 stage=$(mktemp -d)
 mount -t tmpfs -o mode=755 tmpfs "$stage"
-install -D -t "$stage/bin" "$1"/{spilod,spiloctl,spilo-backup,spilo-guard} "$here/merge_yaml.py"
+install -D -t "$stage/bin" "$1"/{spilod,spiloctl,spilo-backup,spilo-guard,spilo-module-*.so} "$here/merge_yaml.py"
 mkdir "$stage"/{blocks,home}
 install -d -o postgres "$stage/backups"
 for page in install operating replication connecting monitoring security backup; do

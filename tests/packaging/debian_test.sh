@@ -99,6 +99,7 @@ agent=$!
 leads() { "$root/usr/bin/spiloctl" -c "$work/node/run/node.yml" list | grep -E 'n1 .*Leader .*running'; }
 until_true 120 leads
 [ "$(with_python -c 'import spilo; print(spilo.Client.from_file("node/run/node.yml").state().leader.name)')" = n1 ] || die "python3-spilo does not work"
+grep -q -- --shared_preload_libraries= "$work/node/data/postmaster.opts" || die "the server has no module"
 server=$(head -1 "$work/node/data/postmaster.pid")
 children=$(pgrep -P "$agent")
 

@@ -143,6 +143,7 @@ fetch_content() {
   "$here/front/check.sh" "$tree"
   quiet cmake --install "$tree" --prefix "$tree/installed"
   [ -x "$tree/installed/libexec/spilo/spilo-guard" ] || die "the guard is not installed with the program"
+  compgen -G "$tree/installed/libexec/spilo/spilo-module-*.so" || die "the server module is not installed with the program"
 }
 
 make_repository() { # sets from_git to the arguments with which FetchContent clones this tree

@@ -45,6 +45,10 @@ expected+=("spilo-$version-linux-$cpu.spdx.json")
 diff <(sha256sum -c SHA256SUMS | sort) <(printf '%s: OK\n' "${expected[@]}" | sort) || die "the release has other files or checksums"
 ls -l
 
+for major in "${released_majors[@]}"; do
+  dpkg-deb -c spilo_*.deb | grep >/dev/null "/spilo-module-$major.so" || die "the package has no module for PostgreSQL $major"
+done
+
 say "the wheel works with the packaged library"
 dpkg-deb -x libspilo1_*.deb "$work/library"
 library=$(dirname "$(find "$work/library" -name libspilo.so.1)")

@@ -34,7 +34,7 @@ signed_certificate() { certificate "$@" -CA "$WORK/ca.crt" -CAkey "$WORK/ca.key"
 set_up() {
   local node
   cluster_create n1 n2 n3
-  install -D -t "$WORK/bin" "$BIN"/{spilod,spilo-guard,spiloctl,spilo-router}
+  install -D -t "$WORK/bin" "$BIN"/{spilod,spilo-guard,spilo-module-*.so,spiloctl,spilo-router}
   BIN=$WORK/bin
   as_postgres+=(env -u PGUSER -u PGPASSWORD -u PGDATABASE -u PGSSLMODE -u PGSSLROOTCERT "HOME=$WORK")
   certificate ca ca
