@@ -26,6 +26,10 @@ extern void lease_init(void);
 extern void gate_init(void);
 extern void session_init(void);
 
+// ---- libraries.c
+// Loads the shared_preload_libraries of the configuration files.
+extern void load_configured_libraries(void);
+
 // ---- module.c
 // Sends a message to the client, past the gate and the session's reports.
 extern int send_message(char type, const char* body, size_t length);
