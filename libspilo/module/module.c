@@ -19,7 +19,7 @@ int send_message(char type, const char* body, size_t length) {
 }
 
 static int put_message(char type, const char* body, size_t length) {
-  if (!lease_admits(type, body, length)) return 0;
+  if (!gate_admits(type, body, length)) return 0;
   session_before_message(type, body, length);
   return send_message(type, body, length);
 }
@@ -29,6 +29,9 @@ void _PG_init(void) {
     ereport(ERROR,
             errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
             errmsg("the module of libspilo must be loaded by shared_preload_libraries"));
+
+  // The user's libraries come first: some refuse to load after a module that has set a hook.
+  load_configured_libraries();
 
   DefineCustomIntVariable("spilo.module",
                           "Shows the version of libspilo's server module.",
@@ -45,6 +48,7 @@ void _PG_init(void) {
   commit_init();
   subscription_init();
   lease_init();
+  gate_init();
   session_init();
 
   previous_methods = PqCommMethods;

@@ -108,6 +108,12 @@ foreach(plant vote-while-receiving fence-not-durable one-vote-too-few follow-wit
 endforeach()
 spilo_fence_plant(complete-too-early on)
 
+# The mistakes that let a replaced primary answer.
+foreach(plant no-answer-lease open-before-write)
+  add_test(NAME sim_plant_${plant} COMMAND spilo-sim --fence quorum --plant ${plant} --seeds 200 --expect "stale read: ")
+  set_tests_properties(sim_plant_${plant} PROPERTIES LABELS sim TIMEOUT 400)
+endforeach()
+
 # A new leader lets the voters of its own zone confirm commits.
 add_test(NAME sim_plant_keeps-local-voters COMMAND spilo-sim --zones --plant keeps-local-voters --seeds 200 --expect "zones: ")
 set_tests_properties(sim_plant_keeps-local-voters PROPERTIES LABELS sim TIMEOUT 400)

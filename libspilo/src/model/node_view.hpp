@@ -173,6 +173,9 @@ struct NodeView {
   // Task::fences of the last fence that was begun. It outlasts a restart of the agent and a loss of
   // power. Zero: there was none, or a later task has named an upstream or promoted the server.
   std::uint64_t fenced_in = 0;
+  // With the server module: answers need no confirmation of the standbys. See ha/sync/gate.cpp.
+  bool gate_open = false;
+  Duration gate_wait{};  // for how long the standbys have owed such a confirmation
   bool listens = false;  // the postmaster has opened its port, even if it still starts
   // The unused rest of each recent WAL segment that ends with a switch, as begin and end. Only for
   // a primary, and for the servers of a standby cluster.
@@ -184,6 +187,10 @@ struct NodeView {
   // The slots in synchronized_standby_slots, as PostgreSQL shows it.
   std::vector<std::string> awaited_slots = {};
   bool synchronizes_slots = false;  // sync_replication_slots is on
+  // The running postmaster has reported the server module. This stays true while it does not answer.
+  bool has_module = false;
+  // Why a server that answers lacks the module. Empty: it has the module, or only needs a restart.
+  std::string module_problem = {};
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }

@@ -93,6 +93,7 @@ SELECT r.rec,
       s.name <> 'data_directory' AND
       (r.rec OR s.name !~ '^(recovery_target|restore_command|primary_)'))) END,
   pg_conf_load_time(),
+  current_setting('spilo.gate', true) = 'open', current_setting('spilo.gate_wait', true),
   NOT r.rec AND EXISTS (SELECT FROM pg_stat_get_activity(NULL)
     WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event ~* '^wal(init)?(write|sync)$'),
   NOT r.rec AND NOT EXISTS (SELECT FROM pg_stat_get_activity(NULL)
@@ -102,7 +103,8 @@ SELECT r.rec,
     WHERE name = 'synchronous_commit' AND error IS NULL ORDER BY seqno DESC LIMIT 1) END,
   r.rec AND current_setting('recovery_min_apply_delay') <> '0',
   lower(current_setting('synchronized_standby_slots', true)),
-  current_setting('sync_replication_slots', true) = 'on'
+  current_setting('sync_replication_slots', true) = 'on',
+  CASE WHEN $1::boolean THEN EXISTS (SELECT FROM pg_settings WHERE name = 'spilo.module') END
 FROM (SELECT pg_is_in_recovery() AS rec OFFSET 0) r LEFT JOIN pg_stat_wal_receiver w ON true)";
 
 enum Column : std::size_t {
@@ -134,12 +136,15 @@ enum Column : std::size_t {
   awaited,
   settings_json,
   load_time,
+  gate_open,
+  gate_wait,
   waits_for_disk,
   just_opened,
   synchronous_commit,
   delays_replay,
   standby_slots,
-  synchronizes_slots
+  synchronizes_slots,
+  has_module
 };
 
 // True if the postmaster has synchronous_standby_names on its command line, which overrides all files.
@@ -226,7 +231,7 @@ Async<void> Observer::ask_server(NodeView* view, const PostmasterFile& file, Tim
 }
 
 Async<void> Observer::ask_connection(Connection* connection, NodeView* view, TimePoint deadline) {
-  const bool with_settings = pending_.is_due(clock_.now());
+  const bool with_settings = pending_.is_due(clock_.now()) || settings_of_ != view->postmaster_pid;
   std::string names = "{";
   for (const auto& [name, value] : configuration_.settings().fixed)
     names += (names.size() > 1 ? "," : "") + name;
@@ -334,6 +339,8 @@ void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings)
   silent_readers_.free_checkpoint(rows.text(0, Column::awaited));
   view.flushed = replica ? Lsn{} : to_lsn(rows.text(0, Column::flushed));
   view.waits_for_disk = rows.is_true(0, Column::waits_for_disk);
+  view.gate_open = rows.is_true(0, Column::gate_open);
+  view.gate_wait = std::chrono::milliseconds(to_number(rows.text(0, Column::gate_wait)));
   view.just_opened = rows.is_true(0, Column::just_opened);
   view.replayed = replica ? to_lsn(rows.text(0, Column::replayed)) : Lsn{};
   view.upstream_end = replica ? to_lsn(rows.text(0, Column::upstream_end)) : Lsn{};
@@ -350,9 +357,6 @@ void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings)
 
   view.history = timelines_.history(view.timeline);
   take_settings(rows, view, with_settings);
-  // A primary that has just opened needs the kept connection to set its synchronous standbys.
-  if (dynamic_.synchronous_mode && !replica && !view.just_opened)
-    add_problem(view, subscriptions_.warning());
   if (!replica) add_problem(view, router_access_.problem());
   if (rows.is_true(0, Column::archives) && !view.just_opened)
     view.archive_problem = archive_health_.problem(view.postmaster_pid);
@@ -502,6 +506,8 @@ void Observer::take_settings(const Rows& rows, NodeView& view, bool with_setting
       return configuration_.on_command_line(name);
     };
     pending_.take(rows.text(0, Column::settings_json), next_value, clock_.now());
+    settings_of_ = view.postmaster_pid;
+    has_module_ = rows.is_true(0, Column::has_module);
   }
 
   // If the server has reloaded its configuration since the last observation, the next one also
