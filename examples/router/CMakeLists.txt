@@ -1,6 +1,6 @@
 # spilo-router: its own proxy, and the PgBouncers that it steers. The parts without processes and sockets are libraries, for the tests.
-add_library(spilo_router_core STATIC access.cpp credentials.cpp pgbouncer.cpp pooler_file.cpp routing.cpp settings.cpp
-  system.cpp)
+add_library(spilo_router_core STATIC access.cpp credentials.cpp pooler/pgbouncer.cpp pooler/pooler_file.cpp routing.cpp
+  settings.cpp system.cpp)
 target_include_directories(spilo_router_core PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ..)
 target_link_libraries(spilo_router_core PUBLIC fmt::fmt PRIVATE spilo::config spilo::net yaml-cpp OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_library(spilo_router_protocol STATIC proxy/conversation.cpp proxy/lexer.cpp proxy/login.cpp proxy/plan.cpp proxy/script.cpp
@@ -9,8 +9,8 @@ target_link_libraries(spilo_router_protocol PUBLIC spilo_router_core PRIVATE spi
 add_library(spilo_router_proxy STATIC proxy/arrival.cpp proxy/cancel.cpp proxy/dial.cpp proxy/farewell.cpp proxy/move.cpp proxy/proxy.cpp
   proxy/relay.cpp proxy/stream.cpp proxy/tls.cpp proxy_pilot.cpp sockets.cpp)
 target_link_libraries(spilo_router_proxy PUBLIC spilo_router_protocol OpenSSL::SSL Threads::Threads PRIVATE spilo_warnings spilo_sanitizers)
-add_executable(spilo_router console.cpp journal.cpp link.cpp members.cpp node_watch.cpp pooler.cpp session.cpp status_server.cpp
-  watchdog.cpp worker.cpp main.cpp)
+add_executable(spilo_router journal.cpp link.cpp members.cpp node_watch.cpp pooler/console.cpp pooler/pooler.cpp session.cpp
+  status_server.cpp watchdog.cpp worker.cpp main.cpp)
 set_target_properties(spilo_router PROPERTIES OUTPUT_NAME spilo-router)
 target_link_libraries(spilo_router PRIVATE spilo_router_proxy spilo::client spilo::net spilo::open_store PostgreSQL::PostgreSQL yaml-cpp CLI11::CLI11
   spilo_examples_memory spilo_warnings spilo_sanitizers)

@@ -3,7 +3,7 @@
 
 #include <map>
 
-#include "pooler.hpp"
+#include "pooler/pooler.hpp"
 #include "proxy/plan.hpp"
 
 namespace router {

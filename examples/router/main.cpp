@@ -8,7 +8,7 @@
 #include <csignal>
 #include <filesystem>
 
-#include "pgbouncer.hpp"
+#include "pooler/pgbouncer.hpp"
 #include "spilo/version.hpp"
 #include "system.hpp"
 #include "watchdog.hpp"

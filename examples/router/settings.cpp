@@ -14,7 +14,7 @@
 #include "config/yaml.hpp"
 #include "credentials.hpp"
 #include "net/http.hpp"
-#include "pooler_file.hpp"
+#include "pooler/pooler_file.hpp"
 #include "system.hpp"
 
 namespace router {

@@ -18,7 +18,7 @@
 #include <limits>
 
 #include "common/system/memory.hpp"
-#include "pooler.hpp"
+#include "pooler/pooler.hpp"
 #include "system.hpp"
 
 namespace router {

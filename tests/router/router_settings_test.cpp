@@ -4,8 +4,8 @@
 
 #include <filesystem>
 
-#include "pgbouncer.hpp"
-#include "pooler_file.hpp"
+#include "pooler/pgbouncer.hpp"
+#include "pooler/pooler_file.hpp"
 #include "router/access.hpp"
 #include "settings.hpp"
 #include "system.hpp"

@@ -5,9 +5,9 @@
 #include <memory>
 #include <optional>
 
-#include "console.hpp"
 #include "credentials.hpp"
-#include "pooler_file.hpp"
+#include "pooler/console.hpp"
+#include "pooler/pooler_file.hpp"
 
 namespace router {
 

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "pgbouncer.hpp"
+#include "pooler/pgbouncer.hpp"
 #include "proxy/wire.hpp"
 #include "settings.hpp"
 #include "system.hpp"

@@ -1,4 +1,4 @@
-#include "pgbouncer.hpp"
+#include "pooler/pgbouncer.hpp"
 
 #include <fcntl.h>
 #include <spawn.h>

@@ -1,4 +1,4 @@
-#include "console.hpp"
+#include "pooler/console.hpp"
 
 #include <poll.h>
 #include <sys/socket.h>

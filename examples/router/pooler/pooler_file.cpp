@@ -1,4 +1,4 @@
-#include "pooler_file.hpp"
+#include "pooler/pooler_file.hpp"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

@@ -4,7 +4,7 @@
 //
 // So a planned change first waits for the logins. If one is too slow, or a server has crashed, a
 // pause lets the clients queue: PgBouncer drops no client that already waits.
-#include "pooler.hpp"
+#include "pooler/pooler.hpp"
 
 #include <fmt/ranges.h>
 #include <sys/wait.h>
