@@ -46,19 +46,41 @@ constexpr Duration ask_for_promotion_after{100};
 constexpr Duration complain_after = std::chrono::seconds(3);
 
 constexpr Duration for_other_routers = std::chrono::seconds(1);
+constexpr Duration between_stamps{200};
+// Most holds are over before this time, and need no statement for WORKING or for blockers.
+constexpr Duration usual_drain{20};
 
 void read_announcement(const std::string& payload, Link::Report& report) try {
   const auto members = YAML::Load(payload);
   report.no_terminate = members["no_terminate"].as<bool>(false);
   const Duration limit(members["limit_ms"].as<std::int64_t>());
   report.seen.hold_limit = std::clamp<Duration>(limit, Duration(0), std::chrono::hours(1));
+  const auto time_of = [&](const char* name) {
+    return std::clamp(
+        Duration(members[name].as<std::int64_t>(0)), Duration(0), *report.seen.hold_limit);
+  };
+  report.leeway.drain = time_of("drain_ms");
+  report.leeway.longest = time_of("longest_drain_ms");
 } catch (const YAML::Exception&) {
   report.seen.hold_limit.reset();
 }
 
 // The advisory locks of the protocol. Those with a higher first key name the stuck sessions.
 constexpr int first_key = 1936746860;
-enum class Lock { hold = 1, serving, present, active, unsurveyed, survey };
+enum class Lock { hold = 1, serving, present, active, unsurveyed, survey, busy, stalled };
+// The second key of WORKING is the server's time, so the lock of a frozen router counts only for 1 s.
+constexpr int working_key = first_key - 1;
+constexpr const char* tenths_now =
+    "((extract(epoch FROM clock_timestamp()) * 10)::int8 % 1000000000)::int";
+
+constexpr const char* with_locks =
+    "WITH l AS MATERIALIZED (SELECT pid, database, classid, objid, objsubid, granted, "
+    "datname = current_database() AND objsubid = 2 AS ours "
+    "FROM pg_locks JOIN pg_database d ON d.oid = database WHERE locktype = 'advisory') ";
+constexpr const char* find_blockers =
+    "SELECT DISTINCT pid FROM l WHERE granted AND NOT ours AND (database, classid, objid, "
+    "objsubid) "
+    "IN (SELECT database, classid, objid, objsubid FROM l WHERE NOT granted)";
 
 std::string shared_call(std::string_view function, Lock lock) {
   return fmt::format("pg_{}_shared({}, {})", function, first_key, static_cast<int>(lock));
@@ -97,6 +119,25 @@ long holders_of(Lock lock, Session& session) {
   return std::atol(count.at(0).at(0).c_str());
 }
 
+// With `unless_present`, only the routers without PRESENT count.
+bool do_others_work(bool unless_present, Session& session) {
+  return session.is_true(fmt::format(
+      "{} SELECT EXISTS (SELECT FROM l WHERE ours AND classid = {} AND pid <> pg_backend_pid() "
+      "AND ({} - objid::int8 + 1000000000) % 1000000000 < 10 "
+      "AND NOT ({} AND pid IN (SELECT pid FROM l WHERE ours AND {})))",
+      with_locks,
+      working_key,
+      tenths_now,
+      unless_present,
+      rows_of(Lock::present)));
+}
+
+// Takes or releases the lock, if `has` differs from `wanted`.
+void keep_lock(Lock lock, bool wanted, bool& has, Session& session) {
+  if (std::exchange(has, wanted) == wanted) return;
+  session.query("SELECT " + shared_call(wanted ? "advisory_lock" : "advisory_unlock", lock));
+}
+
 void name_sessions(const proxy::StuckSessions& stuck, Session& session) {
   std::string statements;
   for (const auto& [process, reason] : stuck)
@@ -120,7 +161,8 @@ struct Link::Shared {
     proxy::Progress::Survey survey;
     int resumed = 0;
     long routers = 0, role_question = 0;
-    bool expects_promotion = false;
+    Time latest_resumption{};
+    bool restores = false, expects_promotion = false;
     bool closed = false;
   };
 
@@ -169,7 +211,10 @@ class Link::Observer {
     report_.seen.hold_limit.reset();
     report_.no_terminate = false;
     report_.survey = 0;
-    unsurveyed_ = false;
+    report_.leeway = {};
+    report_.others_restore = false;
+    unsurveyed_ = busy_ = false;
+    stamp_.clear();
     if (try_lock(Lock::serving, session)) observe(session);
     if (!orders_.closed) hold(session);
   }
@@ -178,6 +223,7 @@ class Link::Observer {
   void observe(Session& session) {
     static std::atomic<int> resumptions = 0;
     report_.resumption = ++resumptions;
+    keep_lock(Lock::busy, true, busy_, session);
     bool listening = false, active = false;
     std::optional<std::int64_t> earlier;
     report_.connection_limit =
@@ -185,7 +231,9 @@ class Link::Observer {
     const auto question = fmt::format(
         "SELECT {}{}, {}", is_lock_free(Lock::hold), and_state, is_lock_free(Lock::survey));
     while (!orders_.closed) {
+      show_work(restores(), session);
       refresh_logins(session);
+      if (report_.others_restore) report_.others_restore = do_others_work(false, session);
       const auto row = session.query(question).at(0);
       if (is_notified(session) || row.at(0) != "t") return;
 
@@ -213,7 +261,8 @@ class Link::Observer {
       if (is_asked_for_roles())
         usual = std::clamp(
             std::chrono::ceil<Duration>(earliest_logins_ - clock_now()), Duration(0), usual);
-      wait(promoting || report_.survey != 0 ? soon() : usual, session.socket());
+      const bool moves = report_.others_restore || !stamp_.empty();
+      wait(promoting || moves || report_.survey != 0 ? soon() : usual, session.socket());
     }
   }
 
@@ -237,19 +286,45 @@ class Link::Observer {
     return true;
   }
 
+  bool restores() const { return orders_.restores && orders_.member.leads(); }
+
+  // Renews or releases WORKING.
+  void show_work(bool works, Session& session) {
+    if (works ? !stamp_.empty() && clock_now() < next_stamp_ : stamp_.empty()) return;
+    const auto take =
+        fmt::format("SELECT t, pg_advisory_lock_shared({}, t) FROM (SELECT {} AS t) s",
+                    working_key,
+                    tenths_now);
+    const auto earlier = std::exchange(stamp_, works ? session.query(take).at(0).at(0) : "");
+    if (!earlier.empty())
+      session.query(fmt::format("SELECT pg_advisory_unlock_shared({}, {})", working_key, earlier));
+    next_stamp_ = clock_now() + between_stamps;
+  }
+
   // This router's sessions have their locks and channels again. Those of the other routers get a
-  // moment to do the same.
+  // moment to do the same, and more time while their router makes progress.
   void become_active(Session& session) {
     const bool has_table = session.query(has_served_table).at(0).at(0) == "t";
     report_.overtaken = holders_of(Lock::active, session) > 0;
     report_.served = has_table ? ask_served(last_served, session) : "";
     take_lock(Lock::present, session);
-    const auto deadline = clock_now() + for_other_routers;
-    while (!report_.overtaken && holders_of(Lock::present, session) < orders_.routers &&
-           clock_now() < deadline)
-      wait(Duration(3));
+    if (!report_.overtaken) await_routers(session);
     take_lock(Lock::active, session);
     if (has_table) ask_served(note_serving, session);
+    report_.others_restore = true;  // until observe() has looked
+  }
+
+  void await_routers(Session& session) {
+    for (auto deadline = clock_now() + for_other_routers; !orders_.closed && clock_now() < deadline;
+         wait(soon())) {
+      if (do_others_work(true, session))
+        deadline = std::max(deadline,
+                            std::min(clock_now() + for_other_routers, orders_.latest_resumption));
+      else if (holders_of(Lock::present, session) >= orders_.routers)
+        return;
+      show_work(restores(), session);
+      publish(Status::resuming);
+    }
   }
 
   // A locked or damaged table closes the sessions with locks or LISTEN, but holds no other client.
@@ -266,15 +341,18 @@ class Link::Observer {
   void hold(Session& session) {
     ++report_.hold;
     report_.quiet = false;
+    report_.leeway.began = clock_now();
     is_notified(session);
     report_.routers = holders_of(Lock::present, session);
     if (!unsurveyed_) drop_names(session);
-    bool active = true, serving = true;
+    bool active = true, serving = true, stalled = false;
     proxy::StuckSessions named;
     do {
       is_notified(session);
       publish(Status::stopping);
-      wait(soon(), session.socket());
+      // Each holder of a lock waits for one round.
+      const bool passes = !report_.leeway.settled && !report_.leeway.blockers.empty();
+      wait(passes ? Duration(5) : soon(), session.socket());
       const auto& drain = orders_.drain;
       if (drain.hold != report_.hold || !serving) continue;
 
@@ -282,12 +360,35 @@ class Link::Observer {
       std::erase_if(further, [&](const auto& entry) { return !named.insert(entry).second; });
       name_sessions(further, session);
 
-      if (drain.idle && std::exchange(active, false)) release_locks(rows_of(Lock::active), session);
-      if (drain.idle && drain.ready && std::exchange(serving, false))
+      // After the last transaction, WORKING stays for the remaining steps, and expires by itself.
+      const bool slow = clock_now() >= report_.leeway.began + usual_drain;
+      if (drain.works ? slow : !drain.idle) show_work(drain.works, session);
+      keep_lock(Lock::stalled, drain.stalled, stalled, session);
+      if (!report_.leeway.settled) follow_leeway(drain.busy, slow, session);
+
+      if (drain.idle && drain.settled && std::exchange(active, false))
+        release_locks(rows_of(Lock::active), session);
+      if (!active && drain.idle && drain.ready && std::exchange(serving, false))
         release_locks(rows_of(Lock::serving), session);
       if (!active && serving && !report_.quiet)
         report_.quiet = holders_of(Lock::active, session) == 0;
     } while (!orders_.closed && !session.is_true("SELECT " + is_lock_free(Lock::hold)));
+  }
+
+  // A transaction of one router can wait for a request that another router holds. So each router can
+  // let requests pass until none has BUSY.
+  void follow_leeway(bool busy, bool slow, Session& session) {
+    auto& leeway = report_.leeway;
+    keep_lock(Lock::busy, busy, busy_, session);
+    leeway.settled = !busy && holders_of(Lock::busy, session) == 0;
+    if (leeway.settled || !slow || leeway.longest == Duration(0)) return;
+
+    leeway.stalled = holders_of(Lock::stalled, session) > 0;
+    const auto now = clock_now();
+    leeway.blockers.clear();
+    for (const auto& row : session.query(std::string(with_locks) + find_blockers))
+      leeway.blockers.insert(std::atoi(row.at(0).c_str()));
+    if (!leeway.blockers.empty()) leeway.blockers_read = now;
   }
 
   bool is_notified(Session& session) {
@@ -340,10 +441,12 @@ class Link::Observer {
     // Each call during a drain makes the router look for remaining transactions.
     const auto& drain = shared_->orders.drain;
     const bool draining =
-        status == Status::stopping && !(drain.hold == report_.hold && drain.idle && drain.ready);
+        status == Status::stopping &&
+        !(drain.hold == report_.hold && drain.idle && drain.settled && drain.ready);
     if (changed || draining || before.seen.hold_limit != report_.seen.hold_limit ||
-        before.logins != report_.logins || before.resumption != report_.resumption ||
-        before.survey != report_.survey || before.role_question != report_.role_question)
+        before.others_restore != report_.others_restore || before.logins != report_.logins ||
+        before.resumption != report_.resumption || before.survey != report_.survey ||
+        before.role_question != report_.role_question)
       shared_->on_change();
   }
 
@@ -386,6 +489,9 @@ class Link::Observer {
   Time next_logins_{}, earliest_logins_{};
   std::string digest_;
   bool unsurveyed_ = false;  // the session has that lock, and names no stuck session
+  bool busy_ = false;        // the session has that lock
+  std::string stamp_;        // the second key of the session's lock WORKING; empty: it has none
+  Time next_stamp_{};
   Complaint about_server_, about_logins_;
 };
 
@@ -439,9 +545,15 @@ void Link::ask_for_roles(long question) {
   if (std::exchange(shared_->orders.role_question, question) != question) shared_->wake();
 }
 
-void Link::resume(int resumption, long routers) {
+void Link::note_restores(bool restores) {
+  const std::lock_guard lock(shared_->mutex);
+  if (std::exchange(shared_->orders.restores, restores) != restores) shared_->wake();
+}
+
+void Link::resume(int resumption, long routers, Time latest) {
   const std::lock_guard lock(shared_->mutex);
   shared_->orders.routers = routers;
+  shared_->orders.latest_resumption = latest;
   if (std::exchange(shared_->orders.resumed, resumption) != resumption) shared_->wake();
 }
 

@@ -29,10 +29,12 @@ class Link {
     bool no_terminate = false;
     bool quiet = false;  // no router has ACTIVE
     long routers = 0;    // had PRESENT
+    proxy::Leeway leeway;
     // About the last status `resuming`:
     int resumption = 0;      // its number, unique among all links
     bool overtaken = false;  // another router had ACTIVE before resume()
     std::string served;      // see Plan::served
+    bool others_restore = false;
   };
 
   // `on_change` runs on the link's thread, and never after the destructor.
@@ -55,8 +57,11 @@ class Link {
   void confirm(const proxy::Progress::Survey& survey);
   // Makes the leader's link read the roles soon, if the number is new.
   void ask_for_roles(long question);
-  // Ends the status `resuming`, after a short wait for this number of routers.
-  void resume(int resumption, long routers);
+  // Tells the other routers whether this one brings sessions to the leader.
+  void note_restores(bool restores);
+  // Ends the status `resuming`, after a short wait for this number of routers. The wait for a router
+  // that makes progress can last until `latest`.
+  void resume(int resumption, long routers, Time latest);
 
  private:
   struct Shared;

@@ -17,6 +17,7 @@ proxy::Upstream upstream_of(const Link::Report& report, bool alive) {
   if (report.seen.status != Observation::Status::stopping) return server;
   server.hold = report.hold;
   server.quiet = report.quiet;
+  server.leeway = report.leeway;
   server.no_terminate = report.no_terminate;
   return server;
 }
@@ -30,10 +31,13 @@ void ProxyPilot::follow(const Routes& routes,
   plan_.routes = routes;
   plan_.servers.clear();
   plan_.resuming = 0;
+  plan_.others_restore = false;
   for (const auto& [endpoint, report] : reports) {
     plan_.servers[endpoint] = upstream_of(report, alive.contains(endpoint));
     if (!routes.write.servers.contains(endpoint)) continue;
     if (report.seen.status == Observation::Status::resuming) plan_.resuming = report.resumption;
+    if (report.seen.status == Observation::Status::primary)
+      plan_.others_restore = report.others_restore;
     plan_.overtaken = report.overtaken;
     plan_.role_question = report.role_question;
     plan_.served = report.served;

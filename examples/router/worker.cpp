@@ -24,6 +24,8 @@ namespace {
 // A read may run for long, so it is ended only when its server has been silent for this time.
 constexpr Duration reader_lost_after = std::chrono::seconds(10);
 constexpr Duration last_transactions = std::chrono::seconds(5);
+// The wait for other routers ends this long before the limit at which the sessions are closed.
+constexpr Duration to_resume = std::chrono::seconds(2);
 constexpr Duration retirement = std::chrono::hours(1);
 constexpr Duration settled_after = std::chrono::seconds(3);
 
@@ -232,8 +234,9 @@ class Worker {
     for (const auto& [endpoint, report] : reports) {
       const auto status = report.seen.status;
       if (status == Observation::Status::stopping && report.routers > 0) routers_ = report.routers;
+      links_.at(endpoint).note_restores(progress.restores);
       if (status == Observation::Status::resuming && progress.resumed == report.resumption)
-        links_.at(endpoint).resume(report.resumption, routers_);
+        links_.at(endpoint).resume(report.resumption, routers_, routing_.deadline() - to_resume);
     }
   }
 

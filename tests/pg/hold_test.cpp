@@ -212,7 +212,8 @@ TEST_CASE_FIXTURE(RoutedPrimary,
   CHECK_FALSE(first.sees_hold());
 
   begin(ha::TaskKind::restart);
-  CHECK(notified(first) == R"({"drain_ms":8000,"limit_ms":30000,"upgrade":false})");
+  CHECK(notified(first) ==
+        R"({"drain_ms":8000,"longest_drain_ms":15000,"limit_ms":30000,"upgrade":false})");
   first.drain();
   until([&] { return app.ask("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1"; });
   CHECK(first.sees_hold());
@@ -232,7 +233,8 @@ TEST_CASE_FIXTURE(RoutedPrimary,
   // A frozen router costs the drain time.
   first = join();
   begin(ha::TaskKind::stop, ha::HoldMode::upgrade);
-  CHECK(notified(first) == R"({"drain_ms":100,"limit_ms":600000,"upgrade":true})");
+  CHECK(notified(first) ==
+        R"({"drain_ms":100,"longest_drain_ms":15000,"limit_ms":600000,"upgrade":true})");
   CHECK(outcome() == "done");
   CHECK(steps == Contains("a router has not drained"));
 }

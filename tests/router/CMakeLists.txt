@@ -22,6 +22,7 @@ spilo_router_story(sessions three_drivers=2 session_state session_survey cancell
 spilo_router_story(sessions_long session_drivers=20 session_state=2 session_boundaries session_cancels
   session_warnings session_locks=5 missed_primary session_reads random_sessions=25 session_crash
   session_logins hung_proxy vanished_client)
+spilo_router_story(holds stalled_work slow_restores stale_logins full_router)
 spilo_router_story(failback zones zone_reads failback failback_crashes=2)
 set_tests_properties(router_failback PROPERTIES ENVIRONMENT TTL=6)  # a failback waits at least a ttl
 spilo_router_story(failback_long zones failback_minutes=10)

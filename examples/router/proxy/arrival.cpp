@@ -10,6 +10,7 @@ constexpr char tls_handshake = 0x16;
 constexpr Duration to_authenticate = std::chrono::seconds(60);
 constexpr Duration to_read_roles = std::chrono::seconds(3);
 constexpr Duration to_get_server = std::chrono::seconds(120);
+constexpr std::size_t most_proven = 10'000;
 
 }  // namespace
 
@@ -112,10 +113,14 @@ void Arrival::begin_login() {
   client_.stream->out += login_->challenge();
 }
 
-// The role may be newer than the list.
+// The role may be newer than the list. A listed role waits, too, until it has logged in from this
+// address: otherwise the delay would tell any client which roles exist.
 bool Arrival::awaits_role() {
   const auto& plan = hub_.plan;
-  if (plan.logins_are_refused || plan.logins->contains(client_.identity.user)) return false;
+  const auto& role = client_.identity.user;
+  // Without a primary, the list can't be read.
+  if (plan.logins_are_refused || plan.routes.write.phase != Phase::serving) return false;
+  if (plan.logins->contains(role) && hub_.proven.contains({peer_.address, role})) return false;
   if (role_question_ == 0) {
     role_question_ = ++hub_.role_question;
     role_deadline_ = clock_now() + to_read_roles;
@@ -133,10 +138,20 @@ void Arrival::authenticate() {
   if (!login_->complete()) return;
 
   auto& seats = hub_.clients[service()];
+  // libpq tries its next host only after this SQLSTATE.
   if (seats.taken() >= hub_.plan.max_clients)
-    throw Refusal("53300", "the router has too many clients; see router.max_clients");
+    throw Refusal("57P03", "the router has too many clients; see router.max_clients");
   client_.seats.push_back(seats.take());
   deadline_ = clock_now() + to_get_server;
+}
+
+// The sessions that move get their connections first, because the server may have no room for all.
+bool Arrival::may_connect() const {
+  const auto& plan = hub_.plan;
+  const auto& route = plan.route(service());
+  if (route.paused())
+    return !route.servers.empty() && admits_logins(hub_, plan.server(*route.servers.begin()));
+  return !plan.leads_to_primary(service()) || !(hub_.progress.restores || plan.others_restore);
 }
 
 void Arrival::connect() {
@@ -147,10 +162,13 @@ void Arrival::connect() {
     client_.seats.push_back(pool.take());
     dial_.emplace(hub_, *this, service(), client_.identity, Dial::For::new_session);
   }
-  if (dial_->advance(!hub_.plan.route(service()).paused())) become_session();
+  if (dial_->advance(may_connect())) become_session();
 }
 
 void Arrival::become_session() {
+  if (hub_.proven.size() >= most_proven) hub_.proven.clear();
+  hub_.proven.emplace(peer_.address, client_.identity.user);
+
   // The key outlives the first backend, so its secret is the router's own.
   std::string key;
   do key = dial_->backend.cancel_key.substr(0, 4) + random_bytes(startup_->cancel_key_size);

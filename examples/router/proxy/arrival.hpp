@@ -28,6 +28,7 @@ class Arrival final : public Task {
   void begin_login();
   bool awaits_role();
   void authenticate();
+  bool may_connect() const;
   void connect();
   void become_session();
   void refuse(const Refusal& refusal);

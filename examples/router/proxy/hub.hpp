@@ -67,6 +67,7 @@ struct Hub {
   Time next_review{};
   std::size_t read_turn = 0;
   long role_question = 0;
+  std::set<std::pair<std::string, std::string>> proven;  // addresses and roles of admitted clients
 
   std::map<Service, Seats> clients;
   std::map<std::tuple<Service, std::string, std::string>, Seats> pools;  // by role and database

@@ -145,7 +145,7 @@ void Relay::stay_parked() {
     if (move_->script) return;
     if (order_ == Order::go || (order_ == Order::leave && move_->obstacle)) return resume();
     const auto request = discard_ == Discard::nothing ? next_request() : std::nullopt;
-    if (request && may_complete_insert(*request)) return resume();
+    if (request && (may_pass() || may_complete_insert(*request))) return resume();
     if (order_ != Order::leave) return;
   }
 

@@ -20,6 +20,17 @@ inline constexpr const char* connection_limit_sql =
     " - pg_catalog.current_setting('superuser_reserved_connections')::int"
     " - coalesce(pg_catalog.current_setting('reserved_connections', true)::int, 0)";
 
+// What decides whether a request may pass a hold.
+struct Leeway {
+  Time began{};
+  Duration drain{}, longest{};  // the agent's usual wait, and its longest; 0: not announced
+  bool stalled = false;         // a router has STALLED
+  bool settled = false;         // no router has had BUSY, so no further request passes
+  std::set<int> blockers;       // the processes whose advisory lock another one waits for
+  Time blockers_read{};
+  bool operator==(const Leeway&) const = default;
+};
+
 struct Upstream {
   Endpoint address;    // numeric
   bool alive = false;  // it has answered lately
@@ -27,6 +38,7 @@ struct Upstream {
   int hold = 0;               // its number; 0: there is none
   bool quiet = false;         // no router has an active client on the server
   bool no_terminate = false;  // a session that can't move calls the stop off
+  Leeway leeway{};
   // The number of the survey that runs on this server; 0: there is none.
   int survey = 0;
   bool operator==(const Upstream&) const = default;
@@ -57,6 +69,7 @@ struct Plan {
   // The last server on which a router had let clients run by then, as Snapshot::server_start names
   // it. Empty if no router has noted one.
   std::string served;
+  bool others_restore = false;  // another router still brings sessions to the primary
   Door door = Door::unopened;
   bool closing = false;  // each session ends at its next safe point
 
@@ -69,6 +82,7 @@ struct Plan {
   int max_clients = 0, pool_size = 0;
 
   const Route& route(Service service) const { return reads(service) ? routes.read : routes.write; }
+  bool leads_to_primary(Service service) const { return route(service) == routes.write; }
   const Upstream& server(const Endpoint& endpoint) const;
   // None if the role is refused. Empty if only the server can check the password.
   std::optional<std::string> secret_of(const std::string& role) const;
@@ -82,8 +96,12 @@ struct Progress {
   // For a server with a hold.
   struct Drain {
     int hold = 0;
-    bool idle = true;   // no session is active, and none will be
-    bool ready = true;  // the server may stop
+    bool idle = true;      // no session is active
+    bool ready = true;     // the server may stop
+    bool settled = false;  // no session will become active
+    bool busy = false;     // a transaction is open that was not long when the hold began
+    bool stalled = false;  // such a transaction may be waiting for a held request
+    bool works = false;    // the router asks the agent for more time
     StuckSessions stuck;
     bool operator==(const Drain&) const = default;
   };
@@ -98,7 +116,8 @@ struct Progress {
   std::map<Endpoint, Drain> drains;
   std::map<Endpoint, Survey> surveys;  // only those that have ended
   int resumed = 0;                     // the last Plan::resuming that is done
-  long role_question = 0;              // counts the logins of roles that Plan::logins lacks
+  long role_question = 0;              // counts the logins that need a newer Plan::logins
+  bool restores = false;               // sessions are on their way to the primary, and advance
   Endpoints used;
   bool operator==(const Progress&) const = default;
 };

@@ -11,6 +11,7 @@
 
 #include "proxy/cancel.hpp"
 #include "proxy/relay.hpp"
+#include "proxy/trial.hpp"
 
 namespace router::proxy {
 namespace {
@@ -21,6 +22,8 @@ constexpr std::size_t most_named_sessions = 100;
 // A survey ends without the sessions that reach no safe point in this time.
 constexpr Duration for_busy_sessions{250};
 constexpr Duration between_client_checks = std::chrono::seconds(5);
+// New logins and other routers wait no longer for the next session that gets a server.
+constexpr Duration longest_between_restores = std::chrono::seconds(3);
 
 void limit_names(StuckSessions& stuck) {
   while (stuck.size() > most_named_sessions) stuck.erase(stuck.begin());
@@ -133,16 +136,30 @@ class Proxy::Loop {
                                !hub_.reached(hub_.last_examination + for_busy_sessions));
   }
 
+  bool restores(const Progress& progress) {
+    const auto& plan = hub_.plan;
+    const auto count = std::ranges::count_if(hub_.relays, [&](const auto& entry) {
+      return !entry.second->backend().stream && plan.leads_to_primary(entry.second->service());
+    });
+    const bool has_turn = !plan.routes.write.paused() || progress.resumed != plan.resuming;
+    if (std::exchange(without_server_, count) != count || !has_turn) last_restore_ = clock_now();
+    return count > 0 && !hub_.reached(last_restore_ + longest_between_restores);
+  }
+
   void publish() {
     Progress progress{.resumed = hub_.plan.resuming, .role_question = hub_.role_question};
     for (const auto& [endpoint, server] : hub_.plan.servers) {
-      if (server.hold != 0) progress.drains[endpoint].hold = server.hold;
+      if (server.hold != 0)
+        progress.drains[endpoint] = {.hold = server.hold, .settled = server.leeway.settled};
       if (server.survey != 0) progress.surveys[endpoint].number = server.survey;
     }
     auto counts = hub_.counts;
     for (const auto& [key, relay] : hub_.relays) relay->report(progress, counts);
     for (const auto& arrival : arrivals_) ++counts.ports[arrival->service()].waiting;
     std::erase_if(progress.surveys, [&](const auto& entry) { return goes_on(entry.second); });
+    trials_.amend(progress);
+    progress.restores = restores(progress);
+    if (hub_.progress.restores && !progress.restores) hub_.review_soon();  // for the arrivals
     for (auto& [endpoint, drain] : progress.drains) limit_names(drain.stuck);
     for (auto& [endpoint, survey] : progress.surveys) limit_names(survey.stuck);
 
@@ -235,7 +252,10 @@ class Proxy::Loop {
   Complaint about_doors_;
   bool stopped_ = false;
   Time next_client_check_{};
+  std::ptrdiff_t without_server_ = 0;
+  Time last_restore_{};
   Hub hub_;
+  Trials trials_{hub_};
   std::list<std::unique_ptr<Arrival>> arrivals_;
 };
 

@@ -102,6 +102,7 @@ void Relay::forward_requests() {
     if (move_ && holds(piece)) return false;
     if (cancelled_begin_) check_after_cancelled_begin(piece);
     conversation_.from_client(piece);
+    note_passage();
     surveyed_.snapshot.reset();
     leaves_ |= piece.type == 'X';
     backend_.stream->out += piece.raw;
@@ -110,11 +111,24 @@ void Relay::forward_requests() {
 }
 
 bool Relay::holds(const Piece& piece) {
-  if (piece.type == 'X' || !conversation_.must_wait(piece)) return false;
+  if (piece.type == 'X' || !conversation_.must_wait(piece) || may_pass()) return false;
   if (order_ == Order::leave && move_->obstacle) return false;
   if (conversation_.unanswered() || !may_complete_insert(piece)) return true;
   ++move_->completions;
   return false;
+}
+
+bool Relay::may_pass() const {
+  return order_ == Order::drain &&
+         passage_.admits(hub_, hub_.plan.server(backend_.endpoint), process());
+}
+
+void Relay::note_passage() {
+  using State = Passage::State;
+  passage_.follow(conversation_.unanswered()      ? State::runs_request
+                  : conversation_.at_safe_point() ? State::idle
+                                                  : State::awaits_client);
+  if (order_ == Order::drain) hub_.review_soon();
 }
 
 void Relay::cancel_held_request() {
@@ -187,6 +201,7 @@ void Relay::read_answers() {
 void Relay::take_answer(const Piece& piece) {
   if (stage_ == Stage::relaying || piece.type == 'A' || piece.type == 'S') {
     conversation_.from_server(piece);
+    if (piece.type == 'Z') note_passage();
     client_.stream->out += piece.raw;
     if (piece.type == 'Z' && conversation_.at_safe_point())
       ++hub_.counts.ports[service()].transactions;
@@ -295,8 +310,10 @@ void Relay::report(Progress& progress, Counts& counts) const {
     drain.ready &= !hub_.plan.server(backend_.endpoint).no_terminate;
   } else if (stage_ != Stage::parked || order_ != Order::drain) {
     drain.idle = drain.ready = false;
+    passage_.report(hub_, hub_.plan.server(backend_.endpoint), drain);
   } else if (!move_->snapshot->channels.empty()) {
     drain.ready &= move_->flushed_in == drain.hold;
+    drain.works |= move_->script.has_value();
   }
 }
 

@@ -4,6 +4,7 @@
 
 #include "proxy/arrival.hpp"
 #include "proxy/farewell.hpp"
+#include "proxy/passage.hpp"
 #include "proxy/snapshot.hpp"
 
 namespace router::proxy {
@@ -29,6 +30,8 @@ class Relay final : public Task {
   bool has_request_and_awaits_restore() const;
   Service service() const { return client_.service; }
   const Backend& backend() const { return backend_; }
+  const Identity& identity() const { return client_.identity; }
+  int process() const { return static_cast<int>(Reader(backend_.cancel_key).int32()); }
 
  private:
   enum class Stage { relaying, capturing, parked, restoring, restored };
@@ -39,6 +42,8 @@ class Relay final : public Task {
   void step();
   void forward_requests();
   bool holds(const Piece& piece);
+  bool may_pass() const;
+  void note_passage();
   void discard_requests();
   void check_after_cancelled_begin(const Piece& piece);
   void read_answers();
@@ -46,7 +51,6 @@ class Relay final : public Task {
   void server_has_ended(const ServerError* error);
   bool flush();
   void report_to(Progress::Survey& survey) const;
-  int process() const { return static_cast<int>(Reader(backend_.cancel_key).int32()); }
   void end(std::string_view code, const std::string& text);
   std::optional<Piece> next_request() const { return client_.framer.peek(client_.stream->in); }
 
@@ -77,6 +81,7 @@ class Relay final : public Task {
   Client client_;
   Backend backend_;  // without a stream once the server has stopped
   Conversation conversation_;
+  Passage passage_;
   Stage stage_ = Stage::relaying;
   Order order_ = Order::go;
   Discard discard_ = Discard::nothing;

@@ -24,6 +24,8 @@ constexpr int survey_lock = 6;
 constexpr Duration hold_lease_margin = 500ms;
 // PostgreSQL ends the hold of an agent that sends nothing for this long.
 constexpr Duration silent_holder_limit = 5s;
+// After drain_timeout, the agent waits in such steps while a router asks for time.
+constexpr Duration drain_extension = 250ms;
 
 // The result has no query text, because GET /why shows it without a login.
 constexpr const char* long_transactions_sql = R"(
@@ -42,6 +44,12 @@ SELECT (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND database =
     AND classid = {} AND objid = {} AND objsubid = 2 AND mode = 'ShareLock' AND granted)
 FROM pg_database d WHERE datname = '{}' AND {})";
 
+// The second key of WORKING is the time of its renewal, in tenths of a second.
+constexpr const char* working_routers_sql = R"(
+SELECT count(*) FROM pg_locks JOIN pg_database d ON d.oid = database
+WHERE locktype = 'advisory' AND datname = '{}' AND classid = {} - 1
+  AND ((extract(epoch FROM clock_timestamp()) * 10)::int8 - objid::int8) % 1000000000 < 10)";
+
 // A router names each session that it can't move by a lock: README.md has the numbers.
 constexpr const char* stuck_sessions_sql = R"(
 SELECT format('pid %s (user %s, database %s%s, %s)', a.pid, to_json(usename), to_json(a.datname),
@@ -49,7 +57,8 @@ SELECT format('pid %s (user %s, database %s%s, %s)', a.pid, to_json(usename), to
     coalesce((ARRAY['temporary objects', 'a cursor WITH HOLD', 'LOAD', 'a random seed',
       'set_config() with a computed name', 'spilo.move is off', 'too much state',
       'a prepared statement', 'advisory locks', 'LISTEN', 'its state is unreadable',
-      'not examined, because it is busy'])[classid::int8 - {0}], 'see the router''s log')),
+      'not examined, because it is busy', NULL,
+      'it can''t log in again'])[classid::int8 - {0}], 'see the router''s log')),
   count(*) OVER ()
 FROM pg_locks l JOIN pg_database d ON d.oid = l.database JOIN pg_stat_activity a ON a.pid = objid::int8
 WHERE locktype = 'advisory' AND d.datname = '{1}' AND classid::int8 - {0} BETWEEN 1 AND 99
@@ -256,6 +265,7 @@ Async<void> Hold::notify_routers(PostmasterFile postmaster) {
   const auto limit = upgrade ? hold_timeout.most : configured(hold_timeout);
   auto payload = json::Value::object();
   payload.set("drain_ms", configured(drain_timeout) / 1ms);
+  payload.set("longest_drain_ms", longest_drain() / 1ms);
   payload.set("limit_ms", limit / 1ms);
   payload.set("upgrade", upgrade);
   if (mode_ == ha::HoldMode::no_terminate) payload.set("no_terminate", true);
@@ -276,8 +286,15 @@ Async<void> Hold::notify_routers(PostmasterFile postmaster) {
 Async<void> Hold::await_routers() {
   auto& clock = server_.clock;
   const auto began = clock.now();
-  const auto end = began + configured(drain_timeout);
-  for (;;) {
+  const auto latest = began + longest_drain();
+  for (auto end = began + configured(drain_timeout);;) {
+    if (clock.now() + 2ms > end && end < latest && answer_deadline() > clock.now()) {
+      auto question = fmt::format(working_routers_sql, router_database, hold_lock_class);
+      const auto working = co_await server_.session.ask(std::move(question), answer_deadline());
+      if (working.has_value() && count_in(*working, 0) > 0)
+        end = std::min<TimePoint>(clock.now() + drain_extension, latest);
+    }
+
     const auto until = within_lease(end);
     const auto wait = (until - clock.now()) / 1ms;
     if (wait < 1) break;
@@ -293,6 +310,11 @@ Async<void> Hold::await_routers() {
   co_return Error(
       errc::timed_out,
       fmt::format("a router has not drained after {:.1f} s", in_seconds(clock.now() - began)));
+}
+
+// The other half of hold_timeout is for the stop and the next primary.
+Duration Hold::longest_drain() const {
+  return std::max(configured(drain_timeout), configured(hold_timeout) / 2);
 }
 
 // Decides whether the stop continues. `obstacle`: why it will cause errors; can be empty.

@@ -47,6 +47,7 @@ class Hold {
   Async<int> serving_routers();
   Async<void> notify_routers(PostmasterFile postmaster);
   Async<void> await_routers();
+  Duration longest_drain() const;
   Async<void> stop_despite(std::string obstacle);
 
   Duration configured(const HoldTime& time) const;
