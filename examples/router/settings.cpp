@@ -34,7 +34,7 @@ constexpr Key router_keys[] = {
     {"session_port", "6434", "the primary, for any client; 0: off"},
     {"session_read_port", "", "the replicas, for any client; default: 6435 beside 6434"},
     {"socket_dir", "", "directory for Unix sockets of these two ports"},
-    {"custom_parameters", "", "further names, such as app.tenant, that a move keeps"},
+    {"custom_parameters", "", "has no effect: a move keeps each custom parameter"},
     {"pooling", "false", "opens the next two ports, and needs PgBouncer"},
     {"write_port", "6432", "the primary, in transaction mode: not for all drivers"},
     {"read_port", "6433", "the replicas, in transaction mode; 0: off"},
@@ -420,10 +420,6 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
     given.refuse("certfile", "set together with keyfile or cafile");
   settings.access = access_file(given.text("access"), !settings.certfile.empty());
   settings.rules = std::make_shared<AccessRules>(given.text("access"), !settings.certfile.empty());
-  settings.custom_parameters = split(given.text("custom_parameters"), ", \n");
-  for (const auto& name : settings.custom_parameters)
-    if (name.find('.') == name.npos)
-      given.refuse("custom_parameters", "a list of names with a dot, such as app.tenant");
 
   settings.policy.failover_timeout = given.time("failover_timeout", 1s, 1h);
   settings.policy.max_lag = given.bytes("max_lag");

@@ -52,7 +52,6 @@ struct Settings {
   std::string nodes_cafile, scope;
   std::string access;                        // the text of PgBouncer's file
   std::shared_ptr<const AccessRules> rules;  // the same for the proxy
-  std::vector<std::string> custom_parameters;
   std::string certfile, keyfile, cafile;
   int pool_size = 0, session_pool_size = 0, max_clients = 0;
   Duration shutdown_timeout{};

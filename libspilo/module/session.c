@@ -359,24 +359,10 @@ static void before_utility(Node* statement) {
       note_language(defGetString(lfirst(cell)));
 }
 
-#if PG_VERSION_NUM >= 140000
-#define SINCE_14(...) __VA_ARGS__,
-#else
-#define SINCE_14(...)
-#endif
-
-static void process_utility(PlannedStmt* plan,
-                            const char* text,
-                            SINCE_14(bool read_only_tree) ProcessUtilityContext context,
-                            ParamListInfo parameters,
-                            QueryEnvironment* environment,
-                            DestReceiver* receiver,
-                            QueryCompletion* completion) {
-  // DISCARD and the commit in a procedure can free the statement.
-  const NodeTag tag = nodeTag(plan->utilityStmt);
+static void process_utility(UTILITY_PARAMETERS) {
+  const NodeTag tag = nodeTag(plan->utilityStmt);  // the command can free its own statement
   if (session_reports != 0) before_utility(plan->utilityStmt);
-  (previous_utility ? previous_utility : standard_ProcessUtility)(
-      plan, text, SINCE_14(read_only_tree) context, parameters, environment, receiver, completion);
+  (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
   if (session_reports == 0) return;
   if (tag == T_LoadStmt) pin_session("loaded_library", "");
   if (tag == T_PrepareStmt) note_prepare(((PrepareStmt*)plan->utilityStmt)->name);

@@ -1,23 +1,20 @@
-// Follows the messages between a client and its server. It tells when the session can be moved, and
-// keeps the state that only these messages show.
+// Follows the messages between a client and its server, and tells when the session can be moved.
 #pragma once
 
 #include <deque>
+#include <map>
 
-#include "proxy/lexer.hpp"
 #include "proxy/wire.hpp"
 
 namespace router::proxy {
 
-inline constexpr std::size_t largest_state = 4 << 20;  // bytes
 using Parameters = std::map<std::string, std::string>;
 
 class Conversation {
  public:
   explicit Conversation(Parameters reported = {}) : reported_(std::move(reported)) {}
 
-  // Call these before the piece is passed on. from_client() throws an Obstacle for a message that
-  // needs an unnamed statement which a move has lost.
+  // Call these before the piece is passed on.
   void from_client(const Piece& piece);
   void from_server(const Piece& piece);
 
@@ -28,9 +25,14 @@ class Conversation {
   // True if a hold makes the piece wait: it would begin a transaction, or may do so once the server
   // has answered the earlier requests.
   bool must_wait(const Piece& piece) const;
-  bool follows_insert(const Piece& piece) const;
-  // True for the Bind of a statement that begins a transaction.
-  bool binds_begin(const Piece& piece) const;
+  // The statement's name, if the next answer is to a Parse.
+  std::optional<std::string_view> awaited_parse() const;
+
+  // True if only a Sync is missing for a safe point, and no statement has run since the last one.
+  // asyncpg's prepare() leaves a session so.
+  bool lacks_only_sync() const;
+  // The server has answered a Sync of the proxy.
+  void synced() { open_batch_ = false; }
 
   // The answers of a server at which each open request fails with this message.
   struct Failures {
@@ -39,50 +41,25 @@ class Conversation {
   };
   Failures fail_open_requests(const std::string& error) const;
 
-  const Names& names() const { return found_.names; }
-  std::optional<Reason> obstacle() const { return found_.obstacle; }
   const Parameters& reported() const { return reported_; }  // by ParameterStatus
-  // The message Parse of the unnamed statement. Empty if there is none, or if it is not known.
-  const std::string& unnamed_statement() const { return parse_; }
-
-  // The session is on another server now, with these custom parameters.
-  void moved(Parameters reported, const Names& names, bool with_unnamed_statement);
 
  private:
-  enum class Unnamed { none, copied, unknown, lost };
-  struct Statement {
-    std::map<std::size_t, bool> name_parameters;
-    bool follows_insert = false;
-    bool begins = false;
-    bool closing = false;
+  struct Request {
+    char type;
+    std::string statement;  // of a Parse
   };
 
   void begin_request(const Piece& piece);
-  void read_sql(const Piece& piece);
-  void read_bind(const Piece& piece);
-  void use_statement(std::string_view name) const;
-  void close_statement(std::string_view name);
-  void set_unnamed(Unnamed state);
   void count_answer(char type);
   void skip_to_sync();
-  void settle();
 
-  std::deque<char> awaited_;  // the types of the messages whose answer is not complete
-  bool skipping_ = false;     // the server ignores all messages until the client sends a Sync
+  std::deque<Request> awaited_;  // the messages whose answer is not complete
+  bool skipping_ = false;        // the server ignores all messages until the client sends a Sync
   std::size_t syncs_since_execute_ = 0;
-  std::size_t unconfirmed_ = 0;  // messages Parse and Close, and skipped ones of type Query
   char status_ = 'I';
   bool open_batch_ = false, partial_request_ = false, partial_answer_ = false;
-  bool has_error_ = false;  // since the last ReadyForQuery
-  bool failed_ = false;     // since the server had last answered everything
-
-  Lexer lexer_;
-  Findings found_;
-  std::string parsed_name_;
-  bool parses_begin_ = false;
-  std::map<std::string, Statement, std::less<>> statements_;  // only those with findings
-  Unnamed unnamed_ = Unnamed::none;
-  std::string parse_;
+  bool batch_has_run_ = false;  // the open batch has a Bind or an Execute
+  bool has_error_ = false;      // since the last ReadyForQuery
   Parameters reported_;
 };
 

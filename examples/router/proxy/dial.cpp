@@ -92,13 +92,13 @@ void Dial::negotiate() {
 
   const bool secure = stream.tls() != nullptr;
   login.emplace(identity_, secure ? tls_->check_server(stream.tls(), backend.endpoint.host) : "");
-  stream.out = identity_.startup;
+  stream.out = ask_for_reports(identity_.startup, reads(service_));
 }
 
 void Dial::log_in() {
   consume(backend.framer, backend.stream->in, buffer_size, [&](const Piece& piece) {
     if (login->complete()) return false;
-    backend.stream->out += login->answer(piece);
+    if (!backend.state.take(piece)) backend.stream->out += login->answer(piece);
     return true;
   });
   backend.cancel_key = login->cancel_key;
@@ -113,25 +113,25 @@ bool Dial::has_room() {
     const auto superuser = login->reported.find("is_superuser");
     if (superuser != login->reported.end() && superuser->second == "on") return true;
     if (clock_now() < room.until && room.logins-- > 0) return true;
-    count_.emplace().run(fmt::format("{} - ({})", connection_limit_sql, connections_sql));
-    count_->sync();
-    count_->clean_up();
-    backend.stream->out += count_->take_output();
+    count_ = Count();
+    backend.stream->out +=
+        message('Q', zero_ended(fmt::format("{} - ({})", connection_limit_sql, connections_sql)));
   }
 
   consume(backend.framer, backend.stream->in, buffer_size, [&](const Piece& piece) {
-    if (count_->complete()) return false;
-    if (piece.type == 'S')
-      login->answer(piece);
-    else
-      count_->answer(piece);
+    if (count_->complete) return false;
+    backend.state.take(piece);
+    if (piece.type == 'S') login->answer(piece);
+    if (piece.type == 'D' && piece.first)
+      count_->left = std::atol(std::string(Reader(piece.body.substr(2)).value().value_or("")).c_str());
+    count_->complete = piece.type == 'Z';
     return true;
   });
-  if (!count_->complete()) return false;
+  if (!count_->complete) return false;
   // The role's own settings can make the count fail.
-  if (count_->batch(0).error) return true;
+  if (!count_->left) return true;
 
-  const long left = std::atol(count_->batch(0).tables.at(0).at(0).at(0).c_str());
+  const long left = *count_->left;
   room = {left / shares_of_room, clock_now() + room_lifetime};
   if (left >= 0) return true;
   throw Refusal("53300",

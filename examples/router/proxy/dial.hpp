@@ -4,7 +4,7 @@
 
 #include "proxy/hub.hpp"
 #include "proxy/login.hpp"
-#include "proxy/script.hpp"
+#include "proxy/state.hpp"
 
 namespace router::proxy {
 
@@ -13,6 +13,7 @@ struct Backend {
   std::unique_ptr<Stream> stream;
   Framer framer;
   std::string cancel_key;
+  SessionState state;
 };
 
 class Dial {
@@ -44,7 +45,12 @@ class Dial {
   Service service_;
   const Identity& identity_;
   For purpose_;
-  std::optional<Script> count_;  // of the server's connections
+  // The query for the number of free connections.
+  struct Count {
+    std::optional<long> left;
+    bool complete = false;
+  };
+  std::optional<Count> count_;
   bool ready_ = false;
   std::shared_ptr<const Tls> tls_;
   Time next_attempt_{}, attempt_ends_{};

@@ -4,7 +4,6 @@
 #include <list>
 #include <tuple>
 
-#include "proxy/lexer.hpp"
 #include "proxy/plan.hpp"
 #include "proxy/stream.hpp"
 
@@ -33,13 +32,6 @@ class Seats {
 
  private:
   std::shared_ptr<int> taken_ = std::make_shared<int>(0);
-};
-
-// The custom parameters that the objects of one database name.
-struct Catalog {
-  Seats searching;
-  std::optional<Names> names;
-  Time found{};
 };
 
 // The logins for which a server has room, without a new count of its connections.
@@ -73,11 +65,7 @@ struct Hub {
   std::map<std::tuple<Service, std::string, std::string>, Seats> pools;  // by role and database
   Seats restores;
   bool request_awaits_restore = false;
-  Seats examinations;       // of a survey
-  Time last_examination{};  // or the start of the survey
   std::map<Endpoint, Room> rooms;
-  // By server, database and client encoding.
-  std::map<std::tuple<Endpoint, std::string, std::string>, Catalog> catalogs;
 
   std::map<std::string, std::unique_ptr<Relay>> relays;  // by the client's cancel key
   std::list<std::unique_ptr<Task>> others;

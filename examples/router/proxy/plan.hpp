@@ -48,7 +48,7 @@ struct Upstream {
 enum class Order {
   go,
   wait,     // begin no transaction: no primary answers
-  drain,    // begin no transaction, and be captured: the server is about to stop
+  drain,    // begin no transaction: the server is about to stop
   leave,    // move if possible: the reads go to other servers
   abandon,  // close: the server is lost, or is not the primary any more
 };
@@ -66,8 +66,8 @@ struct Plan {
   // Not 0: a primary is ready, and waits for the sessions with locks or LISTEN. Counts such waits.
   int resuming = 0;
   bool overtaken = false;  // clients of another router went on before those sessions were back
-  // The last server on which a router had let clients run by then, as Snapshot::server_start names
-  // it. Empty if no router has noted one.
+  // The last server on which a router had let clients run by then, as SessionState::server_start()
+  // names it. Empty if no router has noted one.
   std::string served;
   bool others_restore = false;  // another router still brings sessions to the primary
   Door door = Door::unopened;
@@ -78,7 +78,6 @@ struct Plan {
   bool logins_are_refused = false;  // the router knows no secrets, and admits all other roles
   std::shared_ptr<const AccessRules> access;
   std::shared_ptr<const Tls> tls;
-  std::vector<std::string> custom_parameters;
   int max_clients = 0, pool_size = 0;
 
   const Route& route(Service service) const { return reads(service) ? routes.read : routes.write; }
@@ -108,7 +107,6 @@ struct Progress {
 
   struct Survey {
     int number = 0;
-    bool has_all = true;  // no session was too busy for its examination
     StuckSessions stuck;
     bool operator==(const Survey&) const = default;
   };

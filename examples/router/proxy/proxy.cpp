@@ -19,8 +19,6 @@ namespace {
 // Beyond max_clients, there is room for cancel requests and for clients that must hear the refusal.
 constexpr std::size_t spare_arrivals = 100;
 constexpr std::size_t most_named_sessions = 100;
-// A survey ends without the sessions that reach no safe point in this time.
-constexpr Duration for_busy_sessions{250};
 constexpr Duration between_client_checks = std::chrono::seconds(5);
 // New logins and other routers wait no longer for the next session that gets a server.
 constexpr Duration longest_between_restores = std::chrono::seconds(3);
@@ -85,10 +83,6 @@ class Proxy::Loop {
     const auto before = std::exchange(hub_.plan, shared.plan);
     lock.unlock();
 
-    for (const auto& [endpoint, server] : hub_.plan.servers)
-      if (server.survey != before.server(endpoint).survey) hub_.last_examination = clock_now();
-    if (before.routes != hub_.plan.routes)
-      for (auto& [key, catalog] : hub_.catalogs) catalog.names.reset();
     for (const auto& [key, relay] : hub_.relays)
       if (before.route(relay->service()).paused() &&
           hub_.plan.route(relay->service()).phase == Phase::failing)
@@ -113,9 +107,6 @@ class Proxy::Loop {
     std::erase_if(hub_.relays, [](const auto& entry) { return entry.second->finished; });
     std::erase_if(hub_.pools, [](const auto& entry) { return entry.second.taken() == 0; });
     std::erase_if(hub_.rooms, [](const auto& entry) { return clock_now() >= entry.second.until; });
-    std::erase_if(hub_.catalogs, [](const auto& entry) {
-      return !entry.second.names && entry.second.searching.taken() == 0;
-    });
     publish();
   }
 
@@ -129,11 +120,6 @@ class Proxy::Loop {
     return std::ranges::any_of(hub_.relays, [](const auto& entry) {
       return !entry.second->finished && entry.second->has_request_and_awaits_restore();
     });
-  }
-
-  bool goes_on(const Progress::Survey& survey) {
-    return !survey.has_all && (hub_.examinations.taken() > 0 ||
-                               !hub_.reached(hub_.last_examination + for_busy_sessions));
   }
 
   bool restores(const Progress& progress) {
@@ -156,7 +142,6 @@ class Proxy::Loop {
     auto counts = hub_.counts;
     for (const auto& [key, relay] : hub_.relays) relay->report(progress, counts);
     for (const auto& arrival : arrivals_) ++counts.ports[arrival->service()].waiting;
-    std::erase_if(progress.surveys, [&](const auto& entry) { return goes_on(entry.second); });
     trials_.amend(progress);
     progress.restores = restores(progress);
     if (hub_.progress.restores && !progress.restores) hub_.review_soon();  // for the arrivals

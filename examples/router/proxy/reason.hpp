@@ -7,27 +7,30 @@
 
 namespace router::proxy {
 
-// The agent knows the values up to `busy` by their numbers: see libspilo/src/pg/routers/README.md.
+// The agent knows the values up to `privileged_setting` by their numbers: see
+// libspilo/src/pg/routers/README.md.
+// The server module names an obstacle by its label.
 enum class Reason {
   temporary_objects,
   held_cursor,
   loaded_library,
   random_seed,
-  computed_name,
+  extension_state,
   opted_out,
   too_large,
   statement,
   advisory_lock,
   notifications,
-  capture,
+  no_module,
   busy,
   overtaken,
   login,
+  unlogged_table,
+  privileged_setting,
   restore,
   terminated,
   server_lost,
   timeout,
-  cancelled_begin,
   behind,
   router_stop,
 };
@@ -35,26 +38,27 @@ enum class Reason {
 struct ReasonText {
   const char *label, *sentence;
 };
-inline constexpr std::array<ReasonText, 21> reason_texts = {{
+inline constexpr std::array<ReasonText, 22> reason_texts = {{
     {"temporary_objects", "the session has temporary objects"},
     {"held_cursor", "the session has a cursor WITH HOLD"},
     {"loaded_library", "the session has used LOAD"},
     {"random_seed", "the session has set the random seed"},
-    {"computed_name", "the session has called set_config() with a computed name"},
+    {"extension_state", "the session may have state inside an extension or a language"},
     {"opted_out", "spilo.move is off"},
     {"too_large", "the session's state is too large"},
-    {"statement", "a prepared statement can't be prepared again with the same types"},
+    {"statement", "a prepared statement can't be prepared again"},
     {"advisory_lock", "the session's advisory locks can't be kept"},
     {"notifications", "the session could miss a notification"},
-    {"capture", "the session's state could not be read"},
-    {"busy", "the server stopped before the session was idle and its state was read"},
+    {"no_module", "a server lacks the module of libspilo; run spiloctl doctor"},
+    {"busy", "the server stopped before the session was idle"},
     {"overtaken", "other clients went on before the session had its locks or LISTEN again"},
     {"login", "the login to the new server has failed"},
+    {"unlogged_table", "the session has used an unlogged table"},
+    {"privileged_setting", "the session has a setting that its role may not make"},
     {"restore", "the session's state could not be restored"},
     {"terminated", "an administrator has terminated the session"},
     {"server_lost", "the session's server has failed"},
     {"timeout", "no primary was ready in time"},
-    {"cancelled_begin", "a cancelled request may have been the start of this transaction"},
     {"behind", "the next server has not replayed what the session may have read"},
     {"router_stop", "the router stops"},
 }};

@@ -1,34 +1,12 @@
 #include "proxy/relay.hpp"
 
-#include <algorithm>
+#include "proxy/hints.hpp"
 
 namespace router::proxy {
 namespace {
 
-bool is_whole_request(const Piece& first) {
-  return first.type == 'Q' || first.type == 'F';
-}
-
-// `input` begins with a request. True if further bytes follow that request.
-bool has_further_request(std::string_view input) {
-  const bool one_message = is_whole_request(*Framer().peek(input));
-  while (const auto piece = Framer().peek(input)) {
-    input.remove_prefix(piece->raw.size());
-    if (one_message || piece->type == 'S') return !input.empty();
-  }
-  return false;
-}
-
-std::string_view sql_of(const Piece& piece) {
-  if (!piece.first || (piece.type != 'Q' && piece.type != 'P')) return "";
-  return piece.type == 'Q' ? piece.body : piece.body.substr(piece.body.find('\0') + 1);
-}
-
-bool has_begin(std::string_view sql) {
-  return std::ranges::any_of(split(sql, ";"), [](const std::string& part) {
-    return has_verb(part, {"begin", "start"});
-  });
-}
+// Only notifications reach the client of a parked session, and they must not delay the hold.
+constexpr std::size_t room_for_notifications = 4 << 20;
 
 }  // namespace
 
@@ -39,71 +17,58 @@ Relay::Relay(Hub& hub, Client client, Backend backend, Parameters reported)
       conversation_(std::move(reported)) {
   client_.stream->owner = backend_.stream->owner = this;
   client_.stream->reset_if_killed();
-  surveyed_.number = survey();  // otherwise new sessions could keep a survey going for ever
 }
 
 void Relay::advance() try {
   if (finished) return;
-  const auto before = std::tuple(stage_, move_ && move_->script, move_ && move_->search);
   // A new stage may have work at once, and so may a connection that has ended in a write.
   for (bool again = true; again && !finished;) {
-    const auto stage = stage_;
+    const auto stage = stage_.index();
     step();
-    again = !finished && (!flush() || stage != stage_);
+    if (stage != stage_.index()) hub_.review_soon();
+    again = !finished && (!flush() || stage != stage_.index());
   }
-  if (before != std::tuple(stage_, move_ && move_->script, move_ && move_->search))
-    hub_.review_soon();
 } catch (const Obstacle& obstacle) {
   close(obstacle.reason, obstacle.what());
 } catch (const std::exception& error) {
   const auto* refusal = dynamic_cast<const Refusal*>(&error);
-  if (stage_ == Stage::restoring) return close(Reason::restore, error.what());
-  if (stage_ != Stage::relaying) return close(Reason::capture, error.what());
+  if (!is<Relaying>()) return close(Reason::restore, error.what());
   log_line("WARNING", fmt::format("closed a session: {}", error.what()));
   end(refusal != nullptr ? refusal->code : "XX000", error.what());
 }
 
 void Relay::step() {
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
-  if (order_ != Order::go && !move_) move_ = std::make_unique<Move>();
   if (backend_.stream) read_answers();
   if (finished) return;
   if (discard_ != Discard::nothing) discard_requests();
 
   // A request that was held is dropped with its client.
-  if (stage_ != Stage::relaying && !is_examined()) {
+  if (!is<Relaying>()) {
     const auto held = next_request();
     if (client_.stream->ended || (held && held->type == 'X')) return end("", "");
   }
-  if (surveyed_.snapshot && hub_.reached(surveyed_.expires)) surveyed_.snapshot.reset();
   if (backend_.stream && order_ == Order::abandon) throw Obstacle(Reason::server_lost);
   if (hub_.plan.closing && conversation_.at_safe_point()) throw Obstacle(Reason::router_stop);
 
-  if (stage_ == Stage::capturing) continue_capture();
-  if (stage_ == Stage::parked) stay_parked();
-  if (stage_ == Stage::restoring) restore();
-  if (stage_ == Stage::restored) await_turn();
-  if (stage_ != Stage::relaying) return;
+  if (auto* parked = std::get_if<Parked>(&stage_)) stay_parked(*parked);
+  if (auto* restoring = std::get_if<std::unique_ptr<Restoring>>(&stage_)) restore(**restoring);
+  if (auto* restored = std::get_if<Restored>(&stage_)) await_turn(*restored);
+  if (!is<Relaying>()) return;
 
-  if (order_ == Order::go) {
-    if (survey() != 0) begin_examination();
-    if (stage_ != Stage::relaying) return;
-    move_.reset();
-  }
-  const bool behind = move_ && move_->obstacle && move_->obstacle->reason == Reason::behind;
-  if (behind && (!may_stay() || hub_.reached(move_->next_try))) move_->obstacle.reset();
+  if (order_ == Order::go) episode_ = {};
+  if (episode_.refusal == Reason::behind && (!may_stay() || hub_.reached(episode_.next_try)))
+    episode_.refusal.reset();
   if (discard_ == Discard::nothing) forward_requests();
   if (client_.stream->ended) return end("", "");
-  if (move_ && order_ != Order::wait && conversation_.at_safe_point()) begin_capture();
+  if (order_ != Order::go && order_ != Order::wait) park_if_idle();
 }
 
 void Relay::forward_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
-    if (move_ && holds(piece)) return false;
-    if (cancelled_begin_) check_after_cancelled_begin(piece);
+    if (order_ != Order::go && holds(piece)) return false;
     conversation_.from_client(piece);
     note_passage();
-    surveyed_.snapshot.reset();
     leaves_ |= piece.type == 'X';
     backend_.stream->out += piece.raw;
     return true;
@@ -111,16 +76,14 @@ void Relay::forward_requests() {
 }
 
 bool Relay::holds(const Piece& piece) {
-  if (piece.type == 'X' || !conversation_.must_wait(piece) || may_pass()) return false;
-  if (order_ == Order::leave && move_->obstacle) return false;
+  if (piece.type == 'X' || !conversation_.must_wait(piece) || may_pass() || stays()) return false;
   if (conversation_.unanswered() || !may_complete_insert(piece)) return true;
-  ++move_->completions;
+  ++episode_.completions;
   return false;
 }
 
 bool Relay::may_pass() const {
-  return order_ == Order::drain &&
-         passage_.admits(hub_, hub_.plan.server(backend_.endpoint), process());
+  return order_ == Order::drain && passage_.admits(hub_, server(), process());
 }
 
 void Relay::note_passage() {
@@ -132,12 +95,12 @@ void Relay::note_passage() {
 }
 
 void Relay::cancel_held_request() {
-  if (finished || !move_ || discard_ != Discard::nothing || !conversation_.at_safe_point()) return;
+  if (finished || discard_ != Discard::nothing || !conversation_.at_safe_point()) return;
   try {
     const auto request = next_request();
-    // Without a BEGIN, the next request would commit alone. The protocol lets a cancel have no effect.
-    if (!request || has_further_request(client_.stream->in)) return;
-    discard_ = is_whole_request(*request) ? Discard::message : Discard::batch;
+    // Without its BEGIN, the next request would commit alone. The protocol lets a cancel have no effect.
+    if (!request || may_begin_transaction(client_.stream->in, backend_.state)) return;
+    discard_ = request->type == 'Q' || request->type == 'F' ? Discard::message : Discard::batch;
     client_.stream->out +=
         error_message("ERROR", "57014", "canceling statement due to user request");
   } catch (const Refusal&) {
@@ -149,36 +112,21 @@ void Relay::cancel_held_request() {
 void Relay::discard_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
     if (discard_ == Discard::nothing) return false;
-    cancelled_begin_ |= has_begin(sql_of(piece)) || conversation_.binds_begin(piece);
     if (piece.last && (discard_ == Discard::message || piece.type == 'S')) {
       discard_ = Discard::nothing;
       client_.stream->out += message('Z', "I");
     }
     return true;
   });
-  // The client has sent these bytes before it could know the outcome of the cancelled request.
-  if (discard_ == Discard::nothing && !client_.stream->in.empty())
-    throw Obstacle(Reason::cancelled_begin);
-}
-
-// A statement can be on its way while its BEGIN is cancelled. Only a client that rolls back or begins
-// again shows that it expects no open transaction.
-void Relay::check_after_cancelled_begin(const Piece& piece) {
-  if (std::string_view("CHSX").find(piece.type) != std::string_view::npos) return;
-  if (!has_verb(sql_of(piece), {"begin", "start", "rollback", "abort"}) &&
-      !conversation_.binds_begin(piece))
-    throw Obstacle(Reason::cancelled_begin);
-  cancelled_begin_ = false;
 }
 
 void Relay::read_answers() {
-  auto& server = *backend_.stream;
-  if (!server.in.empty() && (move_ || survey() != 0)) last_answer_ = clock_now();
+  auto& stream = *backend_.stream;
+  if (!stream.in.empty()) last_answer_ = clock_now();
 
   std::optional<ServerError> fatal;
   std::string last_words;
-  const auto whole = stage_ == Stage::relaying ? buffer_size : largest_state + buffer_size;
-  consume(backend_.framer, server.in, whole, [&](const Piece& piece) {
+  consume(backend_.framer, stream.in, buffer_size, [&](const Piece& piece) {
     if (piece.type == 'E' && piece.first && piece.last && ServerError(piece.body).fatal) {
       fatal.emplace(piece.body);
       last_words = piece.raw;
@@ -189,26 +137,27 @@ void Relay::read_answers() {
   });
 
   // Outside a hold, the client gets the server's own message.
-  if (fatal && (!move_ || order_ == Order::go || fatal->code != "57P01")) {
+  if (fatal && (order_ == Order::go || fatal->code != "57P01")) {
     if (conversation_.unanswered()) return end(fatal->code, fatal->text);
     client_.stream->out += last_words;
     end("", "");
-  } else if (fatal || server.ended) {
+  } else if (fatal || stream.ended) {
     server_has_ended(fatal ? &*fatal : nullptr);
   }
 }
 
 void Relay::take_answer(const Piece& piece) {
-  if (stage_ == Stage::relaying || piece.type == 'A' || piece.type == 'S') {
+  if (backend_.state.take(piece, conversation_.awaited_parse())) return;
+  if (is<Relaying>() || piece.type == 'A' || piece.type == 'S') {
     conversation_.from_server(piece);
     if (piece.type == 'Z') note_passage();
     client_.stream->out += piece.raw;
     if (piece.type == 'Z' && conversation_.at_safe_point())
       ++hub_.counts.ports[service()].transactions;
-  } else if (stage_ == Stage::capturing) {
-    move_->capture->script().answer(piece);
-  } else if (stage_ == Stage::parked && move_->script) {
-    move_->script->answer(piece);
+  } else if (is<Syncing>() && piece.type == 'Z' && piece.body == "I") {
+    conversation_.synced();
+    note_passage();
+    stage_ = Parked{std::get<Syncing>(stage_).hold};
   } else if (piece.type != 'N') {
     violation("the server has sent an unexpected message");
   }
@@ -218,28 +167,29 @@ void Relay::take_answer(const Piece& piece) {
 void Relay::server_has_ended(const ServerError* error) {
   if (error == nullptr && (leaves_ || client_.stream->ended)) return end("", "");
   if (error == nullptr) throw Obstacle(Reason::server_lost, backend_.stream->failure);
-  if (move_->obstacle) throw *move_->obstacle;
-  if (!move_->snapshot) throw Obstacle(Reason::busy);
-  if (!move_->snapshot->channels.empty() && move_->flushed_in == 0)
-    throw Obstacle(Reason::notifications);
 
+  // Only a session that was parked in a hold knows that the next server has all its commits.
+  const auto* parked = std::get_if<Parked>(&stage_);
+  if (const auto reason = obstacle(); reason && (parked != nullptr || stays()))
+    throw Obstacle(*reason, backend_.state.obstacle_detail());
+  if (is<Relaying>() || is<Restored>() || conversation_.unanswered()) throw Obstacle(Reason::busy);
+  if (backend_.state.listens() && (parked == nullptr || parked->flushed_in == 0))
+    throw Obstacle(Reason::notifications);
   backend_.stream.reset();
-  if (stage_ == Stage::parked) move_->script.reset();
 }
 
 // Returns false if a connection has ended only now.
 bool Relay::flush() {
   auto& client = *client_.stream;
-  auto* server = backend_.stream.get();
-  const auto ended = [&] { return client.ended + (server != nullptr && server->ended); };
+  auto* upstream = backend_.stream.get();
+  const auto ended = [&] { return client.ended + (upstream != nullptr && upstream->ended); };
   const int before = ended();
 
-  // Only notifications reach the client of a parked session, and they must not delay the hold.
-  const auto room = stage_ == Stage::relaying ? buffer_size : largest_state;
+  const auto room = is<Relaying>() ? buffer_size : room_for_notifications;
   client.send();
-  if (server != nullptr) server->flush(client.out.size() < room);
+  if (upstream != nullptr) upstream->flush(client.out.size() < room);
   client.flush(client.in.size() < buffer_size &&
-               (server == nullptr || server->out.size() < buffer_size));
+               (upstream == nullptr || upstream->out.size() < buffer_size));
   return ended() == before;
 }
 
@@ -271,49 +221,47 @@ void Relay::end(std::string_view code, const std::string& text) {
   }
 
   // A request that is still in the buffer must not run after the client was told of the end.
-  if (auto server = std::move(backend_.stream); server && (code.empty() || server->out.empty())) {
-    if (!conversation_.unanswered()) server->out += message('X');
-    say_farewell(hub_, std::move(server));
+  if (auto stream = std::move(backend_.stream); stream && (code.empty() || stream->out.empty())) {
+    if (!conversation_.unanswered()) stream->out += message('X');
+    say_farewell(hub_, std::move(stream));
   }
-  move_.reset();
+  stage_ = Relaying();
   client_.seats.clear();
   hub_.review_by(clock_now() + Duration(10));
 }
 
-void Relay::report_to(Progress::Survey& survey) const {
-  if (surveyed_.number != survey.number) {
-    survey.has_all = false;
-    survey.stuck.emplace(process(), conversation_.obstacle().value_or(Reason::busy));
-  } else if (surveyed_.obstacle) {
-    survey.stuck.emplace(process(), *surveyed_.obstacle);
-  }
-}
-
 void Relay::report(Progress& progress, Counts& counts) const {
+  if (finished) return;
   auto& port = counts.ports[service()];
-  ++(move_ && !client_.stream->in.empty() && !runs_request() ? port.waiting : port.active);
-  const bool first = move_ && move_->snapshot && move_->snapshot->goes_first();
+  const bool is_held = order_ != Order::go || !is<Relaying>();
+  ++(is_held && !client_.stream->in.empty() && !runs_request() ? port.waiting : port.active);
   if (!backend_.stream) {
-    if (first) progress.resumed = 0;
+    if (backend_.state.goes_first()) progress.resumed = 0;
     return;
   }
 
   ++port.servers;
   progress.used.insert(backend_.endpoint);
-  if (survey() != 0) report_to(progress.surveys.at(backend_.endpoint));
+  const auto reason = obstacle();
+  if (reason && server().survey != 0)
+    progress.surveys.at(backend_.endpoint).stuck.emplace(process(), *reason);
   const auto found = progress.drains.find(backend_.endpoint);
   if (found == progress.drains.end()) return;
 
   auto& drain = found->second;
-  if (move_ && move_->obstacle && (stage_ == Stage::parked || order_ == Order::leave)) {
-    drain.stuck.emplace(process(), move_->obstacle->reason);
-    drain.ready &= !hub_.plan.server(backend_.endpoint).no_terminate;
-  } else if (stage_ != Stage::parked || order_ != Order::drain) {
+  const auto* parked = std::get_if<Parked>(&stage_);
+  const auto* syncing = std::get_if<Syncing>(&stage_);
+  if (reason && (parked != nullptr || order_ == Order::leave)) {
+    drain.stuck.emplace(process(), *reason);
+    drain.ready &= !server().no_terminate;
+  } else if (syncing != nullptr && syncing->hold != 0) {
+    drain.ready = false;
+    drain.works = true;
+  } else if (parked == nullptr || order_ != Order::drain) {
     drain.idle = drain.ready = false;
-    passage_.report(hub_, hub_.plan.server(backend_.endpoint), drain);
-  } else if (!move_->snapshot->channels.empty()) {
-    drain.ready &= move_->flushed_in == drain.hold;
-    drain.works |= move_->script.has_value();
+    passage_.report(hub_, server(), drain);
+  } else if (backend_.state.listens()) {
+    drain.ready &= parked->flushed_in == drain.hold;
   }
 }
 

@@ -2,10 +2,11 @@
 // when that server must be left. README.md in this folder has the stages.
 #pragma once
 
+#include <variant>
+
 #include "proxy/arrival.hpp"
 #include "proxy/farewell.hpp"
 #include "proxy/passage.hpp"
-#include "proxy/snapshot.hpp"
 
 namespace router::proxy {
 
@@ -20,8 +21,8 @@ class Relay final : public Task {
     if (!finished) client_.stream->end_if_peer_is_gone();
   }
 
-  bool runs_request() const { return stage_ == Stage::relaying && conversation_.unanswered(); }
-  // Answers a request that the server has not seen with 57014, unless another request follows it.
+  bool runs_request() const { return is<Relaying>() && conversation_.unanswered(); }
+  // Answers a request that the server has not seen with 57014, unless it may begin a transaction.
   void cancel_held_request();
   Seats cancels;  // under way to the server
 
@@ -34,7 +35,41 @@ class Relay final : public Task {
   int process() const { return static_cast<int>(Reader(backend_.cancel_key).int32()); }
 
  private:
-  enum class Stage { relaying, capturing, parked, restoring, restored };
+  // ---- The stages
+  struct Relaying {};
+  // The proxy has sent a Sync of its own.
+  struct Syncing {
+    int hold;  // in which it collects the last notifications; 0: it ends the client's batch
+  };
+  // At a safe point. The server may have stopped.
+  struct Parked {
+    int flushed_in;  // the hold in which the session got its last notifications
+  };
+  struct Restoring {
+    Restoring(Seat seat, Relay& relay);
+    std::optional<Seat> turn;  // none while the new server is behind
+    Dial dial;
+    std::optional<Time> answer_due;  // set while the request is open
+    std::optional<Time> behind_since;
+    Time next_request{};
+    std::string notifications;
+  };
+  // On the new server, with its locks and channels.
+  struct Restored {
+    std::string origin;  // SessionState::server_start() of the last server
+  };
+  template <class Stage>
+  bool is() const {
+    return std::holds_alternative<Stage>(stage_);
+  }
+
+  // What has happened since the last order `go`.
+  struct Episode {
+    int completions = 0;            // requests that have passed the hold
+    std::optional<Reason> refusal;  // why the session could not leave its running server
+    Time next_try{};                // after Reason::behind
+    Duration between_tries{250};
+  };
   // The rest of a cancelled request.
   enum class Discard { nothing, message, batch };
 
@@ -45,80 +80,41 @@ class Relay final : public Task {
   bool may_pass() const;
   void note_passage();
   void discard_requests();
-  void check_after_cancelled_begin(const Piece& piece);
   void read_answers();
   void take_answer(const Piece& piece);
   void server_has_ended(const ServerError* error);
   bool flush();
-  void report_to(Progress::Survey& survey) const;
   void end(std::string_view code, const std::string& text);
   std::optional<Piece> next_request() const { return client_.framer.peek(client_.stream->in); }
+  const Upstream& server() const { return hub_.plan.server(backend_.endpoint); }
 
   // move.cpp
+  std::optional<Reason> obstacle() const;
+  bool stays() const { return order_ == Order::leave && obstacle(); }
+  bool may_stay() const { return backend_.stream && server().hold == 0; }
   bool may_complete_insert(const Piece& piece) const;
-  int survey() const { return hub_.plan.server(backend_.endpoint).survey; }
-  bool is_examined() const { return move_ && move_->examination; }
-  void begin_examination();
-  void end_examination();
-  bool reuse_snapshot(const Names& custom_parameters);
-  void begin_capture();
-  void continue_capture();
-  void park(std::optional<Obstacle> obstacle);
-  void stay_parked();
-  void flush_notifications();
-  void resume();
+  void park_if_idle();
+  void send_sync(int hold);
+  void stay_parked(Parked& parked);
   bool may_restore() const;
-  void restore();
-  bool run_restore_script();
-  void send_to_new_server(Script script);
-  void await_replay();
-  bool may_stay() const { return backend_.stream && hub_.plan.server(backend_.endpoint).hold == 0; }
-  void adopt_new_server();
-  void await_turn();
-  Catalog& catalog() const;
+  void restore(Restoring& restoring);
+  bool is_restored(Restoring& restoring);
+  void read_restore_answers(Restoring& restoring);
+  void await_replay(Restoring& restoring);
+  void adopt_new_server(Restoring& restoring);
+  void await_turn(const Restored& restored);
 
   Hub& hub_;
   Client client_;
   Backend backend_;  // without a stream once the server has stopped
   Conversation conversation_;
   Passage passage_;
-  Stage stage_ = Stage::relaying;
+  std::variant<Relaying, Syncing, Parked, std::unique_ptr<Restoring>, Restored> stage_;
   Order order_ = Order::go;
+  Episode episode_;
   Discard discard_ = Discard::nothing;
-  bool cancelled_begin_ = false;  // and no statement has come since
-  bool leaves_ = false;           // the client has sent Terminate
+  bool leaves_ = false;  // the client has sent Terminate
   Time last_answer_{};
-
-  // The last survey that has dealt with this session.
-  struct Surveyed {
-    int number = 0;
-    std::optional<Reason> obstacle;
-    // Spares the next hold its capture. It is dropped at the client's next message.
-    std::unique_ptr<Snapshot> snapshot;
-    Time expires{};
-  };
-  Surveyed surveyed_;
-
-  // From the first order other than `go` until the session goes on, and during an examination.
-  struct Move {
-    int completions = 0;  // requests that have passed the hold
-    std::optional<Capture> capture;
-    std::optional<Seat> examination;  // the capture is for a survey
-    std::optional<Seat> search;
-    std::optional<Snapshot> snapshot;
-    std::optional<Obstacle> obstacle;
-    std::optional<Script> script;         // the Sync of a listener, or the restore
-    int flushing_in = 0, flushed_in = 0;  // the holds in which that Sync was sent and answered
-    std::string notifications;            // from the new server, during the restore
-    std::optional<Seat> turn;
-    std::optional<Dial> dial;
-    Time deadline{};
-    std::optional<Time> awaits_replay_since;  // the script asks for the new server's position
-    Time next_try{};              // of that question, or of the move after Reason::behind
-    Duration between_tries{250};  // of the move
-    std::string origin;           // of a restored session: Snapshot::server_start
-  };
-  std::unique_ptr<Move> move_;
 };
 
 }  // namespace router::proxy

@@ -40,7 +40,8 @@ std::string random_bytes(std::size_t count) {
 
 std::string hex(std::string_view bytes) {
   std::string out;
-  for (const char byte : bytes) out += fmt::format("{:02x}", static_cast<unsigned char>(byte));
+  for (const char byte : bytes)
+    for (const int shift : {4, 0}) out += "0123456789abcdef"[byte >> shift & 15];
   return out;
 }
 

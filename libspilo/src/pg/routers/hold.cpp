@@ -55,10 +55,11 @@ constexpr const char* stuck_sessions_sql = R"(
 SELECT format('pid %s (user %s, database %s%s, %s)', a.pid, to_json(usename), to_json(a.datname),
     ', application ' || to_json(nullif(application_name, ''))::text,
     coalesce((ARRAY['temporary objects', 'a cursor WITH HOLD', 'LOAD', 'a random seed',
-      'set_config() with a computed name', 'spilo.move is off', 'too much state',
-      'a prepared statement', 'advisory locks', 'LISTEN', 'its state is unreadable',
-      'not examined, because it is busy', NULL,
-      'it can''t log in again'])[classid::int8 - {0}], 'see the router''s log')),
+      'state inside an extension or function', 'spilo.move is off', 'too much state',
+      'a prepared statement', 'advisory locks', 'LISTEN',
+      'its state is unknown, as on a server without the module',
+      'not examined, because it is busy', NULL, 'it can''t log in again', 'an unlogged table',
+      'a setting that its role may not make'])[classid::int8 - {0}], 'see the router''s log')),
   count(*) OVER ()
 FROM pg_locks l JOIN pg_database d ON d.oid = l.database JOIN pg_stat_activity a ON a.pid = objid::int8
 WHERE locktype = 'advisory' AND d.datname = '{1}' AND classid::int8 - {0} BETWEEN 1 AND 99
