@@ -6,7 +6,7 @@ import os
 import socket
 import ssl
 import struct
-from typing import Optional
+from typing import Callable, Optional
 
 Message = tuple[str, bytes]
 SYNC, FLUSH = b"S\0\0\0\4", b"H\0\0\0\4"
@@ -61,6 +61,7 @@ class Client:
         self.notifications: list[str] = []
         self.reported: dict[str, str] = {}
         self.key = self.negotiated = b""
+        self.on_warning: Callable[[str], None] = lambda text: None
         self.socket = self.connect()
         self.input = self.socket.makefile("rb")
         startup = {"user": os.environ["PGUSER"], "database": "postgres"} | startup
@@ -124,6 +125,8 @@ class Client:
         if kind == "E" and field(body, "V") == "FATAL":
             hints = [part[1:].decode() for part in body.split(b"\0") if part[:1] in (b"D", b"H")]
             raise Closed(field(body, "C"), field(body, "M"), *hints)
+        if kind == "N":
+            self.on_warning(field(body, "M"))
         if kind == "A":
             self.notifications.append(body[4:].split(b"\0")[1].decode())
         if kind == "S":

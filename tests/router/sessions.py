@@ -3,7 +3,6 @@
 import ctypes
 import os
 import pathlib
-import random
 import socket
 import struct
 import sys
@@ -12,8 +11,9 @@ import time
 from typing import Callable
 
 from protocol_client import FLUSH, SYNC, Client, Closed, execute, field, message, parse, query
+from session_states import CLOSED, LOST, MOVED, MOVED_AS_SUPERUSER, Request
+from session_states import compare_random_sessions, expect, outcome
 
-Request = str | bytes
 PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_FOR_THREADS = 0x4206, 0x4207, 0x40000000
 SO_ATTACH_FILTER = 26
 
@@ -23,20 +23,8 @@ def do(command: str) -> str:
     return input()
 
 
-def expect(got: object, wanted: object, what: object = "") -> None:
-    if got != wanted:
-        raise AssertionError(f"{what!r}: got {got!r}, but wanted {wanted!r}")
-
-
 def connect(router: int = 1, port: int = 6434, /, **options: str) -> Client:
     return Client(f"127.0.0.{router}", port, **options)
-
-
-def outcome(action: Callable[[], object]) -> str:
-    try:
-        return str(action())
-    except Closed as closed:
-        return " ".join(closed.args)
 
 
 def soon(question: Callable[[], object], wanted: object) -> None:
@@ -44,70 +32,6 @@ def soon(question: Callable[[], object], wanted: object) -> None:
     while (got := outcome(question)) != str(wanted) and time.time() < deadline:
         time.sleep(0.05)
     expect(got, str(wanted))
-
-
-SET_BY_BIND = parse("", "SELECT set_config($1, $2, false)") + execute("", "app.tenant", "2")
-COUNT_LOCK = "SELECT pg_advisory_unlock({0}), pg_advisory_unlock({0}), pg_advisory_unlock({0})"
-DECLARE = "BEGIN; DECLARE c CURSOR FOR SELECT 7"
-COMMIT = parse("commit", "COMMIT") + execute("commit")  # keeps the unnamed statement
-REDECLARE = b"".join(
-    parse("", sql) + execute("") for sql in ("BEGIN", "DECLARE c CURSOR FOR SELECT 8")
-)
-FETCH = parse("f", "FETCH c")
-IN_TOKYO = parse("", "SET LOCAL timezone = 'Asia/Tokyo'") + execute("")
-MIDNIGHT = parse("s", "SELECT timestamptz '2027-01-01' = '2027-01-01 00:00+09'")
-# What a session does, what it asks after a move, and the answer.
-MOVED: list[tuple[list[Request], Request, str]] = [
-    (["SET work_mem = '7MB'", "SET search_path = ''"], "SHOW work_mem; SHOW search_path", '7MB,""'),
-    (["BEGIN; SET work_mem = '7MB'; ROLLBACK"], "SHOW work_mem", "4MB"),
-    (["SET default_transaction_read_only = on"], "DELETE FROM ledger WHERE false", "25006"),
-    (["SET client_encoding = latin1", "SET a.b = U&'\\00e4'"], "SHOW a.b", "ä"),
-    (["SET search_path = traps, pg_catalog", "SET a.b = 1"], "SHOW a.b", "1"),
-    (["SET ROLE clerk"], "SELECT current_user, session_user", "clerk|app"),
-    (["SET app.tenant = 1"], "SELECT secret FROM tenants", "one"),
-    ([SET_BY_BIND], "SELECT secret FROM tenants", "two"),
-    (["SELECT enter('tenant', '3')"], "SELECT secret FROM tenants", "three"),
-    (["DO $$BEGIN PERFORM set_config('do.x', 'y', false); END$$"], 'SHOW "do".x', "y"),
-    (["SELECT enter('configured', 'c')"], "SELECT current_setting('app.' || 'configured')", "c"),
-    (["SELECT set_config('a.' || 'b', '1', true)"], "SELECT 1", "1"),
-    (["UPDATE games SET seed = 1"], "SELECT 1", "1"),
-    ([parse("s", "SELECT $1::int + 1")], execute("s", "1"), "2"),
-    ([parse("", "SELECT $1::int + 2")], execute("", "1"), "3"),
-    ([parse("", "SELECT 1"), "SELECT 2"], execute(""), "26000"),
-    ([parse("", "SELECT nonsense")], "SELECT 1", "1"),
-    ([parse("", "SELECT nonsense") + query("SELECT 2")], "SELECT 1", "1"),
-    ([IN_TOKYO + MIDNIGHT, "DISCARD PLANS"], IN_TOKYO + execute("s"), "t"),
-    ([DECLARE, FETCH, "COMMIT"], REDECLARE + execute("f") + COMMIT, "8"),
-    ([DECLARE, FETCH, parse("e", "EXECUTE f"), "COMMIT"], execute("e"), "34000"),
-    ([DECLARE, parse("f", ';/* /* a */ */ -- b\nfetch"c"'), "COMMIT"], execute("f"), "34000"),
-    ([DECLARE, parse("", "FETCH c"), COMMIT], execute(""), "34000"),
-    (["PREPARE p (int) AS SELECT $1 + 3"], "EXECUTE p (1)", "4"),
-    (["PREPARE p AS SELECT 1", "DEALLOCATE p"], "EXECUTE p", "26000"),
-    (['LISTEN "a ""b"'], "SELECT pg_listening_channels()", 'a "b'),
-    (["SELECT pg_advisory_lock(-5), pg_advisory_lock(-5)"], COUNT_LOCK.format(-5), "t|t|f"),
-    (["SELECT pg_advisory_lock_shared(-1, 2)"], "SELECT pg_advisory_unlock_shared(-1, 2)", "t"),
-    (["CREATE TEMP TABLE t ()", "DROP TABLE t"], "SELECT 1", "1"),
-]
-# The manual's exceptions.
-LOST: list[tuple[list[Request], Request, str]] = [
-    (["SELECT nextval('numbers')"], "SELECT lastval() > 0", "55000"),
-    (["SELECT enter('unnamed', 'u')"], "SELECT current_setting('app.' || 'unnamed')", "42704"),
-]
-# What a session does, and a part of the message that closes it.
-CLOSED: list[tuple[list[Request], str]] = [
-    (["CREATE TEMP TABLE t ()"], "temporary objects"),
-    (["DECLARE c CURSOR WITH HOLD FOR SELECT 1"], "WITH HOLD"),
-    (["SELECT setseed(0.5)"], "random seed"),
-    (["SET seed = 0.5"], "random seed"),
-    (["SELECT set_config('a.' || 'b', '1', false)"], "computed name"),
-    (["SET spilo.move = off"], "spilo.move"),
-    ([";".join(f"SET a.b{n} = 1" for n in range(1001))], "too large"),
-    ([parse("s", "SELECT '" + "x" * (5 << 20) + "'")], "too large"),
-    (["SELECT set_config('a.b', repeat('x', 5 << 20), false) IS NULL"], "too large"),
-    (["PREPARE p AS SELECT 1; INSERT INTO games VALUES (2)"], "prepared statement"),
-    ([parse("s", "TABLE widens"), "ALTER TABLE widens ALTER a TYPE real"], "prepared statement"),
-    ([parse("s", "TABLE games"), "SET search_path = ''"], "prepared statement"),
-]
 
 
 def prepared(requests: list[Request], router: int = 1, /, **options: str) -> Client:
@@ -122,25 +46,28 @@ def table(count: int) -> None:
     for event, moves in ("short_hold", False), (f"switch_over {count}", True):
         do("create_session_objects")
         moved = [(prepared(steps), ask, answer) for steps, ask, answer in MOVED + LOST * moves]
-        closed = [(prepared(steps, 2), text) for steps, text in CLOSED]
+        closed = [(prepared(steps, 2), reason) for steps, reason in CLOSED]
         root = {"user": "boss", "password": "x"}
-        closed.append((prepared(["LOAD 'auto_explain'"], **root), "LOAD"))
-        for change in "ROLE", "SESSION AUTHORIZATION":
-            hidden = prepared(
-                ["SET dynamic_library_path = '$libdir:/x'", f"SET {change} app"], **root
-            )
-            ask = f"SELECT current_user; RESET {change}; SHOW dynamic_library_path"
-            moved.append((hidden, ask, "app,$libdir:/x"))
+        closed.append((prepared(["LOAD 'auto_explain'"], 2, **root), "loaded_library"))
+        moved += [(prepared(steps, **root), ask, got) for steps, ask, got in MOVED_AS_SUPERUSER]
         moved.append((connect(options="-c work_mem=9MB"), "SHOW work_mem", "9MB"))
+        # A client can't switch the reports off.
+        for startup in {"options": "-c spilo.reports=0"}, {"Spilo.Reports": "0"}:
+            moved.append((prepared(["SET a.b = 1"], **startup), "SHOW a.b", "1"))
+        # asyncpg prepares a statement without a Sync.
+        moved.append((flushed := connect(), execute("s"), "3"))
+        flushed.send(parse("s", "SELECT 3") + message("D", b"Ss\0") + FLUSH)
+        flushed.results(until="T")
 
+        before = {reason: int(do(f"count_closed {reason}")) for _, reason in closed}
         do(event)
         for client, request, answer in moved:
             expect(outcome(lambda: client.ask(request)), answer, request)
-        for client, text in closed:
-            got = outcome(lambda: client.ask("SELECT 1"))
-            expect(
-                got.startswith("57P01") and text in got if moves else got == "1", True, (text, got)
-            )
+        for client, reason in closed:
+            expect(outcome(lambda: client.ask("SELECT 1"))[:5], "57P01" if moves else "1", reason)
+            before[reason] += moves
+        for reason, total in before.items():
+            soon(lambda: do(f"count_closed {reason}"), total)
         for client, *_ in moved + closed:  # type: ignore[operator]
             client.close()
         soon(lambda: do("backends true"), 0)
@@ -184,24 +111,27 @@ def survey(count: int) -> None:
         expect(client.ask("SELECT 1"), "1")
         client.close()
 
-    # A locked table and an open transaction delay neither the answer nor another session.
-    blocked = prepared([parse("s", "SELECT 1 FROM widens LIMIT 0"), "SET a.b = 1"])
+    # The survey sends nothing to a session, so it waits for no lock and no transaction.
+    blocked = prepared([parse("s", "SELECT 1 FROM widens LIMIT 0")], application_name="quiet")
     locker = prepared(["BEGIN; LOCK widens"])
-    said = do("says_before_switchover")
-    expect((said.count("it is busy"), "not checked" in said), (2, False), said)
-    expect(blocked.ask("SHOW lock_timeout"), "0")
-    locker.ask("COMMIT")
+    last_change = do("last_change quiet")
+    expect("Warning" in (said := do("says_before_switchover")), False, said)
+    expect(do("last_change quiet"), last_change)
+    for client in blocked, locker:
+        client.close()
 
-    # A session that speaks after a survey does not get the earlier state back. A silent one keeps a
-    # parameter that only a later policy names.
-    silent = [prepared(["SELECT enter('late', 'l')"]) for _ in range(2)]
-    expect("Warning" in do("says_before_switchover"), False)
-    do("begin_survey")
-    blocked.ask("SET a.b = 2")
-    expect(locker.ask("CREATE POLICY late ON widens USING (current_setting('app.late') > '')"), "")
-    do("switch_over 1")
-    expect((blocked.ask("SHOW a.b"), locker.ask("SELECT 1")), ("2", "1"))
-    expect([client.ask("SHOW app.late") for client in silent], ["l", "l"])
+
+def without_module(count: int) -> None:
+    """A server without the module relays sessions, but none moves to it or from it."""
+    client = prepared(["SET a.b = 1"])
+    do("switch_to_node_without_module")
+    expect("lacks the module" in outcome(lambda: client.ask("SELECT 1")), True)
+    client = prepared(["SET a.b = 2"])
+    expect("without the module" in do("says_before_switchover"), True)
+    expect("without the module" in do("says_of_switchover --no-terminate"), True)
+    expect(client.ask("SHOW a.b"), "2")
+    do("give_module_back")
+    expect(outcome(lambda: client.ask("SELECT 1"))[:5], "57P01")
 
 
 def full_server(count: int) -> None:
@@ -312,29 +242,24 @@ def cancelled_begins(count: int) -> None:
     do("create_session_objects")
     begin, insert = query("BEGIN"), query("INSERT INTO games VALUES (1)")
     prepared_begin = execute("begin") + SYNC
-    clients = [prepared([parse("begin", "BEGIN")]) for _ in range(7)]
-    simple, extended, late, unfinished, patient, late_prepared, patient_prepared = clients
+    clients = [prepared([parse("begin", "/**/start transaction"), parse("s", "SELECT")]) for _ in range(5)]
+    simple, extended, late, unfinished, plain = clients
     do("begin_hold 60000")
-    requests = [begin + insert, prepared_begin + insert, begin, execute("begin"), begin]
-    requests += [prepared_begin, prepared_begin]
-    for client, request in zip(clients, requests):
+    requests = [begin + insert, prepared_begin + insert, begin, execute("begin")]
+    for client, request in zip(clients, [*requests, execute("s") + SYNC]):
         client.send(request)
-    do("await_waiting 7")
+    do("await_waiting 5")
     for client in clients:
         client.cancel()
+    expect(plain.results(), ["57014"])
     late.send(insert)
-    late_prepared.send(insert)
     unfinished.send(SYNC + insert)
     do("end_session holder")
 
-    for client in simple, extended:
+    for client in simple, extended, late, unfinished:
         expect([client.results(), client.results(), client.ask("ROLLBACK")], [[], [], ""])
-    for client in late, late_prepared, unfinished:
-        expect((client.results(), outcome(client.results)[:5]), (["57014"], "57P01"))
-    attempts: list[str | bytes] = ["BEGIN", execute("begin")]
-    for client, again in zip((patient, patient_prepared), attempts):
-        expect(client.results(), ["57014"])
-        expect((client.ask(again), client.ask("SELECT count(*) FROM games")), ("", "0"))
+    expect(plain.ask("SELECT count(*) FROM games"), "0")
+    for client in clients:
         client.close()
 
 
@@ -498,75 +423,16 @@ def update(count: int) -> None:
     do("soon is 1 count_workers")
 
 
-def random_request(chance: random.Random, session: int) -> Request:
-    name, value = f"s{chance.randrange(3)}", str(chance.randrange(1, 9))
-    lock = f"({session}, {chance.randrange(2)})"
-    kind = chance.choice(["", "_shared"])
-    requests: list[Request] = [
-        f"SET work_mem = '{value}MB'",
-        f"SET app.{name} = {value}",
-        f"BEGIN; SET app.{name} = {value}; SET LOCAL work_mem = '1GB'; COMMIT",
-        f"SET app.{name} = {value}; SELECT 1 / 0",
-        f"SET timezone = 'Etc/GMT+{value}'",
-        chance.choice([f"RESET app.{name}", "RESET ALL", "RESET ROLE", "DISCARD ALL"]),
-        "SET ROLE clerk",
-        parse("", "SELECT set_config($1, $2, false)") + execute("", f"bound.{name}", value),
-        parse(name, f"SELECT $1::int + {value}"),
-        parse("", f"SELECT $1::int * {value}"),
-        execute(name, value),
-        execute("", value),
-        parse("", "SELECT 1 / $1::int") + execute("", "0") + parse(name, "SELECT $1::int"),
-        message("C", f"S{name}\0".encode()),
-        f"PREPARE {name} (int) AS SELECT $1 - {value}",
-        f"DEALLOCATE {name}",
-        f"{chance.choice(['LISTEN', 'UNLISTEN'])} {name}",
-        f"SELECT pg_advisory_lock{kind}{lock}",
-        f"SELECT pg_advisory_unlock{kind}{lock}",
-    ]
-    return chance.choice(requests)
-
-
-# The names are computed, so that this query does not tell them to the proxy.
-STATE = """SELECT current_user, current_setting('work_mem'), current_setting('timezone'),
-  ARRAY(SELECT current_setting(p || '.s' || n, true)
-    FROM unnest('{app,bound}'::text[]) p, generate_series(0, 2) n ORDER BY p, n),
-  ARRAY(SELECT (name, statement, parameter_types, from_sql)::text FROM pg_prepared_statements
-    ORDER BY 1),
-  ARRAY(SELECT pg_listening_channels() ORDER BY 1),
-  ARRAY(SELECT (objid, mode)::text FROM pg_locks
-    WHERE locktype = 'advisory' AND pid = pg_backend_pid() ORDER BY 1)"""
-
-
 def random_sessions(count: int) -> None:
-    """The same requests give the same answers directly, and with a move after each."""
-    seed = int(os.environ.get("SEED", "1"))
-    chance = random.Random(seed)
     do("create_session_objects")
-    scripts = [[random_request(chance, n) for _ in range(count)] for n in range(60)]
-
-    def run(client: Client, request: Request) -> str:
-        state = parse("state", STATE) + execute("state") + message("C", b"Sstate\0")
-        return outcome(lambda: (client.ask(request), client.ask(state)))
-
-    wanted, leader = [], do("leader_host")
-    for script in scripts:
-        client = Client(leader, 5432)
-        wanted.append([run(client, request) for request in script])
-        client.ask("DISCARD ALL")
-        client.close()
-
-    clients = {n: connect(n % 2 + 1) for n in range(len(scripts))}
-    for step in range(count):
-        for n, client in list(clients.items()):
-            got = run(client, scripts[n][step])
-            # After an error, the proxy does not know which unnamed statement the server has.
-            if got.startswith("57P01") and "prepared" in got and scripts[n][step][:1] == b"B":
-                del clients[n]
-            else:
-                expect(got, wanted[n][step], (seed, n, scripts[n][: step + 1]))
-        do("switch_over 1")
-    print(f"{len(clients)} of {len(scripts)} random sessions made all {count} moves")
-    expect(len(clients) > len(scripts) // 2, True)
+    leader = do("leader_host")
+    compare_random_sessions(
+        int(os.environ.get("SEED", "1")),
+        count,
+        lambda: Client(leader, 5432),
+        {n: connect(n % 2 + 1) for n in range(60)},
+        lambda: do("switch_over 1"),
+    )
 
 
 def longest_wait(port: int, statements: int) -> float:

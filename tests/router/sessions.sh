@@ -31,21 +31,10 @@ reload_router() { # reload_router SED_SCRIPT: for router 1
 admits_session() { admits "$1" "port=6434 $2"; }
 
 create_session_objects() {
-  need sql "$LEADER" "SET client_min_messages = error;
-    DROP TABLE IF EXISTS tenants, games, widens; DROP SCHEMA IF EXISTS traps CASCADE;
-    CREATE TABLE tenants (id, secret) AS VALUES (1, 'one'), (2, 'two'), (3, 'three');
-    ALTER TABLE tenants ENABLE ROW LEVEL SECURITY; GRANT SELECT ON tenants TO app;
-    CREATE POLICY own ON tenants
-      USING (id = coalesce(nullif(current_setting('app.tenant', true), '')::int, id));
-    CREATE TABLE games (seed int); CREATE TABLE widens (a int);
-    CREATE SEQUENCE IF NOT EXISTS numbers;
-    GRANT ALL ON games, numbers TO app; ALTER TABLE widens OWNER TO app;
-    CREATE OR REPLACE FUNCTION enter(text, text) RETURNS text LANGUAGE sql
-      AS 'SELECT set_config(''app.'' || \$1, \$2, false)';
-    CREATE SCHEMA traps; GRANT USAGE ON SCHEMA traps TO app;
-    CREATE FUNCTION traps.never(text, text) RETURNS bool LANGUAGE sql AS 'SELECT false';
-    CREATE OPERATOR traps.= (FUNCTION = traps.never, LEFTARG = text, RIGHTARG = text);
-    CREATE VIEW traps.pg_settings AS SELECT"
+  create_session_roles
+  need sql "$LEADER" "$(<"$here/session_objects.sql")"
+}
+create_session_roles() {
   is 1 sql "$LEADER" "SELECT count(*) FROM pg_roles WHERE rolname = 'clerk'" && return
   need sql "$LEADER" "CREATE ROLE clerk ROLE app; CREATE ROLE boss SUPERUSER LOGIN PASSWORD 'x'"
   need "$PG_BIN/psql" -Xq "$(conninfo "$LEADER") dbname=spilo_router" \
@@ -53,9 +42,11 @@ create_session_objects() {
   reload_router 's/^  max_lag:/  custom_parameters: [app.configured]\n&/'
   soon admits_session 1 'user=boss password=x'
 }
+count_closed() { # count_closed REASON: on router 2
+  ask 2 /metrics && grep -oP "sessions_closed_total\{reason=\"$1\"} \K\d+" <<<"$HTTP_BODY"
+}
 step_session_state() {
   check_sessions table
-  need has_metric 2 'sessions_closed_total{reason="random_seed"} 2'
   need not has_metric 1 'sessions_moved_total{port="session"} 0'
 }
 step_random_sessions() { check_sessions random_sessions; }
@@ -70,12 +61,22 @@ says_before_switchover() { # declines the last question
 step_session_warnings() { check_sessions warnings; }
 
 count_holds() { ask 1 /metrics && grep 'phases_total.*holding' <<<"$HTTP_BODY"; }
-# The routers answer a survey only once while this session has its lock.
-begin_survey() {
-  start_session surveyor "$(conninfo "$LEADER") dbname=spilo_router" \
-    -c 'SELECT pg_advisory_lock(1936746860, 6)' -c 'SELECT pg_advisory_lock(1936746860, 5)'
+last_change() {
+  sql "$LEADER" "SELECT state_change FROM pg_stat_activity WHERE application_name = '$1'"
 }
 step_session_survey() { check_sessions survey; }
+
+restart_agent() { node_kill "$1" TERM && node_gone "$1" && node_start "$1" && soon is_healthy; }
+switch_to_node_without_module() {
+  for PLAIN in "${NODES[@]}"; do [ "$PLAIN" = "$LEADER" ] || break; done
+  mkdir "$WORK/modules" && need mv "$BIN"/spilo-module-*.so "$WORK/modules"
+  restart_agent "$PLAIN"
+  need mv "$WORK/modules"/* "$BIN"
+  operate switchover --force --candidate "$PLAIN"
+}
+give_module_back() { switch_over 1 && restart_agent "$PLAIN"; }
+step_without_module() { check_sessions without_module; }
+
 step_vanished_client() { check_sessions vanished_client; }
 admit_without_tls() {
   reload_router 's/^  access:/&\n  - hostnossl template1 app all scram-sha-256/'

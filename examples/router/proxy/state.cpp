@@ -9,7 +9,7 @@ namespace router::proxy {
 namespace {
 
 constexpr char report_message = '~';
-constexpr std::size_t key_size = 9;
+constexpr std::size_t entry_key_size = 9;
 // The module keeps each of three parts below 4 MB.
 constexpr std::size_t largest_report = 32 << 20;
 constexpr std::size_t most_names = 100'000, longest_statement_name = 4 * longest_name;
@@ -72,7 +72,7 @@ void SessionState::apply(std::string_view report) {
   Reader fields(report);
   if (fields.int32() != reports_++) violation("a report of the server is missing");
   while (!fields.rest().empty()) {
-    const std::string key(fields.bytes(key_size));
+    const std::string key(fields.bytes(entry_key_size));
     apply(key, fields.value().value_or(""));
   }
 }

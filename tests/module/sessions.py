@@ -1,0 +1,221 @@
+#!/usr/bin/python3
+"""sessions.py PORT STEPS: checks the module's reports and restores. It plays the router itself."""
+import os
+import pathlib
+import random
+import struct
+import sys
+from typing import Optional
+
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "router"))
+import session_states as states  # noqa: E402
+from protocol_client import SYNC, Client, Closed, Message, execute, message, parse  # noqa: E402
+from session_states import Request, expect, outcome  # noqa: E402
+
+PORT = int(sys.argv[1])
+POSITION, LOCKS, SETTINGS, CHANNELS, PARSED, PREPARED, SERVER, OBSTACLE, RESTORED = range(1, 10)
+Parts = dict[tuple[int, int], bytes]
+
+
+def direct(**startup: str) -> Client:
+    return Client("127.0.0.1", PORT, tls="off", **startup)
+
+
+def restore_request(parts: Parts) -> bytes:
+    entries = b"".join(
+        struct.pack("!Bqi", *key, len(value)) + value
+        for key, value in sorted(parts.items())
+        if key[0] < SERVER
+    )
+    return parse("", "--spilo restore 1 " + entries.hex())
+
+
+class Session(Client):
+    def __init__(self, reports: str = "1", **startup: str) -> None:
+        self.startup = startup | {"spilo.reports": reports}
+        self.lost: Optional[str] = None
+        self.open()
+
+    def open(self) -> None:
+        self.parts: Parts = {}
+        self.names: dict[int, bytes] = {}
+        self.awaited: list[Optional[bytes]] = []  # the names in Parses; None for a Sync or Query
+        self.reports = self.parses = 0
+        super().__init__("127.0.0.1", PORT, tls="off", **self.startup)
+
+    def send(self, data: bytes) -> None:
+        if self.lost:
+            raise Closed("57P01", self.lost)
+        super().send(data)
+        while data[:1].isalpha():
+            if data[:1] in b"PSQ":
+                self.awaited.append(data[5:].split(b"\0")[0] if data[:1] == b"P" else None)
+            end = 1 + struct.unpack_from("!i", data, 1)[0]
+            data = data[end:]
+
+    def receive(self) -> Message:
+        kind, body = super().receive()
+        if kind == "1":
+            self.parses += 1
+            self.names[self.parses] = self.awaited.pop(0) or b""
+        while kind == "Z" and self.awaited and self.awaited.pop(0) is not None:
+            continue
+        if kind == "~":
+            self.take_report(body)
+        return kind, body
+
+    def take_report(self, body: bytes) -> None:
+        expect(struct.unpack_from("!i", body)[0], self.reports, "the report's number")
+        self.reports += 1
+        end = 4
+        while end < len(body):
+            part, number, length = struct.unpack_from("!Bqi", body, end)
+            start, end = end + 13, end + 13 + length
+            name = self.names.get(number, b"") + b"\0" if part == PARSED else b""
+            self.parts[part, number] = name + body[start:end]
+            if length == 0 or (length == 1 and name == b"\0"):
+                del self.parts[part, number]
+            elif length == 1 and name:
+                self.parts[OBSTACLE, 0] = b"too_large"
+
+    def obstacle(self) -> str:
+        return self.parts.get((OBSTACLE, 0), b"").split(b"\0")[0].decode()
+
+    def move(self) -> None:
+        parts, obstacle = self.parts, self.obstacle()
+        if self.lost:
+            return
+        # The end of the connection shows that the locks are free.
+        self.send(message("X"))
+        self.input.read()
+        self.close()
+        self.lost = obstacle
+        if obstacle:
+            return
+        self.open()
+        unnamed = any(key[0] == PARSED and value[0] == 0 for key, value in parts.items())
+        self.ask(restore_request(parts) + (b"" if unnamed else message("C", b"S\0")))
+        expect(self.parts.get((RESTORED, 0)), b"d", "the restore")
+
+    def close(self) -> None:
+        if not self.lost:
+            super().close()
+
+
+def prepared(requests: list[Request], **startup: str) -> Session:
+    session = Session(**startup)
+    for request in requests:
+        session.ask(request)
+    return session
+
+
+def states_move_or_are_named() -> None:
+    tables = (states.MOVED + states.LOST, "app"), (states.MOVED_AS_SUPERUSER, "boss")
+    for table, user in tables:
+        for steps, ask, answer in table:
+            session = prepared(steps, user=user)
+            session.move()
+            session.move()  # a restored state is reported in full
+            expect(outcome(lambda: session.ask(ask)), answer, str(steps)[:500])
+            session.close()
+    for steps, reason in states.CLOSED:
+        expect(prepared(steps).obstacle(), reason, str(steps)[:500])
+    for sql, reason in (
+        ("LOAD 'auto_explain'", "loaded_library"),
+        ("SELECT pg_create_physical_replication_slot('a', false, true)", "extension_state"),
+        ("SET spilo.stateless_libraries = 'a, plother'; SELECT traps.other()", ""),
+        ("SELECT count(pg_advisory_lock(7, n)) FROM generate_series(1, 1001) n", "too_large"),
+    ):
+        expect(prepared([sql], user="boss").obstacle(), reason, sql)
+
+
+def reports_are_few_and_private() -> None:
+    client = direct()
+    client.send(parse("s", "SELECT enter('a', 'b')") + execute("s") + SYNC)
+    expect("".join(client.receive()[0] for _ in range(5)), "12DCZ", "a client gets no report")
+    expect(client.ask("SET spilo.reports = 1"), "55P02")
+    expect(client.ask(restore_request({(LOCKS, 0): b"nonsense"})), "", "nor a restore")
+
+    session = prepared(["SELECT set_config('a.b', 'local', true)", parse("s", "TABLE games")])
+    before = session.reports
+    for request in "SELECT 1", execute("s"), "BEGIN; SET a.b = 'undone'", "ROLLBACK":
+        session.ask(request)
+    session.ask("SELECT set_config('a.b', 'local', true)")
+    expect(session.reports, before, "an unchanged state")
+    session.ask("SELECT traps.define('dynamic_library_path', '/secret')")
+    expect(session.obstacle(), "privileged_setting")
+    expect([it for it in session.parts.values() if b"secret" in it or b"local" in it], [])
+    session.ask("RESET ALL")
+    expect(session.obstacle(), "")
+
+
+def restores_have_no_privilege() -> None:
+    for sql in "SET log_statement = 'ddl'", "SET ROLE postgres", "SET SESSION AUTHORIZATION clerk":
+        parts = prepared([sql], user="boss").parts
+        settings = parts[SETTINGS, 0]
+        if "AUTHORIZATION" not in sql:
+            settings = Session().parts[SETTINGS, 0][:4] + settings[4:]
+        expect(Session().ask(restore_request({(SETTINGS, 0): settings})), "42501", sql)
+
+    holder = prepared(["SELECT pg_advisory_lock(9)", "LISTEN a", "PREPARE p AS TABLE tenants"])
+    expect(Session().ask(restore_request(holder.parts)), "55P03", "a lock has one holder")
+    late = prepared(["SELECT 1"])
+    expect(late.ask(restore_request(holder.parts)), "", "only a new session is restored")
+    holder.ask(parse("s", "SHOW work_mem") + parse("", "SELECT $1::text, 2"))
+
+    # A damaged state gives an error or some other state, and never a crash.
+    chance = random.Random(1)
+    del holder.parts[LOCKS, 0]
+    for _ in range(150):
+        key = chance.choice(sorted(holder.parts))
+        value = bytearray(holder.parts[key])
+        value[chance.randrange(len(value))] = chance.choice([0, 1, 23, 255])
+        session = Session()
+        for request in restore_request(holder.parts | {key: bytes(value)}), "EXECUTE s; EXECUTE p":
+            session.ask(request)
+        session.close()
+    expect(holder.ask("SELECT 1"), "1")
+
+
+def positions_have_timelines() -> None:
+    def outcome_at(major: int, timeline: int, position: int) -> bytes:
+        session = Session("2")
+        session.ask(restore_request({(POSITION, 0): struct.pack("!iiq", major, timeline, position)}))
+        return session.parts[RESTORED, 0]
+
+    major, timeline, now = struct.unpack("!iiq", Session("2").parts[POSITION, 0])
+    history = direct(user="boss").ask("SELECT pg_read_file('pg_wal/00000002.history')")
+    fork = int(history.split()[1].split("/")[1], 16)
+    expect((timeline, fork < now), (2, True))
+    for position, wanted in (
+        ((major, 2, now), b"d"),
+        ((major, 2, now + (1 << 30)), b"b"),
+        ((major, 1, fork), b"d"),
+        ((major, 1, fork + 8), b"b"),  # the session has seen WAL that this server will never have
+        ((major, 3, fork), b"b"),
+        ((major - 1, 7, now + (1 << 30)), b"d"),
+        ((major + 1, 1, 0), b"b"),
+    ):
+        expect(outcome_at(*position), wanted, position)
+
+
+def random_sessions_are_equal() -> None:
+    sessions = [Session() for _ in range(20)]
+    states.compare_random_sessions(
+        int(os.environ.get("SEED", "1")),
+        int(sys.argv[2]),
+        direct,
+        dict(enumerate(sessions)),
+        lambda: [session.move() for session in sessions],  # type: ignore[func-returns-value]
+    )
+
+
+for check in (
+    states_move_or_are_named,
+    reports_are_few_and_private,
+    restores_have_no_privilege,
+    positions_have_timelines,
+    random_sessions_are_equal,
+):
+    check()
+    print("ok:", check.__name__.replace("_", " "))
