@@ -194,8 +194,11 @@ YAML
 }
 
 conninfo() { echo "host=$(node_host "$1") port=${PG_PORT[$1]} user=postgres password=$SUPERUSER_PASSWORD dbname=postgres"; }
-sql() { # sql NODE STATEMENT
-  PGCONNECT_TIMEOUT=20 "$PG_BIN/psql" -XAtq -v ON_ERROR_STOP=1 "$(conninfo "$1")" -c "$2"
+sql() { # sql NODE STATEMENT: also looks into a primary that answers no client, unless GATED is set
+  local options="-c spilo.internal=on"
+  [ -z "${GATED:-}" ] || options=
+  PGOPTIONS="$options ${PGOPTIONS:-}" PGCONNECT_TIMEOUT=20 \
+    "$PG_BIN/psql" -XAtq -v ON_ERROR_STOP=1 "$(conninfo "$1")" -c "$2"
 }
 
 node_start() {

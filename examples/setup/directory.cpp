@@ -464,9 +464,7 @@ void Directory::print_next_steps() const {
   if (is_new_ && cluster.silence_timeout)
     fmt::print(
         "\nsilence_timeout is on: a leader whose machine is silent for {} is replaced at once.\n"
-        "No acknowledged synchronous commit is lost. But a leader that is only cut off serves "
-        "stale\n"
-        "reads until its lease ends. To do without: create the cluster with --no-silence-timeout,\n"
+        "To do without: create the cluster with --no-silence-timeout,\n"
         "or run `spiloctl edit-config -s silence_timeout=0` later.\n",
         usual_silence_timeout);
 

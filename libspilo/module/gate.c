@@ -20,6 +20,7 @@ static ProcessUtility_hook_type previous_utility;
 
 static bool internal;   // a session of libspilo itself
 static bool writes;     // the transaction has begun a statement that can write
+static bool runs;       // a statement has begun, and has no CommandComplete yet
 static bool discarded;  // an answer was dropped, so no later one may follow
 // A confirmation that took longer than the lease still proves that the server had no successor
 // when the request arrived. So that request may answer for one further lease.
@@ -148,6 +149,7 @@ static bool admits(char type, const char* body, size_t length) {
 
 bool gate_admits(char type, const char* body, size_t length) {
   if (discarded) return false;
+  if (type == 'C' || type == 'E' || type == 'Z') runs = false;
   if (type == 'Z' && body[0] != 'T') writes = false;
   if (admits(type, body, length)) return true;
   // A ReadyForQuery without the answer could pass for a success. PostgreSQL closes the connection
@@ -159,8 +161,15 @@ bool gate_admits(char type, const char* body, size_t length) {
 // A statement waits before it begins, too. It then changes nothing on a replaced primary, and
 // statement_timeout can end the wait.
 static void begin_statement(bool can_write) {
+  runs = true;
   writes = writes || can_write;
   if (is_gated() && InterruptHoldoffCount == 0) await_lease(THROW);
+}
+
+// A simple query commits before its CommandComplete. This is the last moment for a cancel request.
+static void on_transaction(XactEvent event, void* unused) {
+  if (event == XACT_EVENT_PRE_COMMIT && runs && GetTopTransactionIdIfAny() == InvalidTransactionId)
+    begin_statement(false);
 }
 
 static void on_start(QueryDesc* query, int flags) {
@@ -189,6 +198,7 @@ void gate_init(void) {
                            check_internal,
                            NULL,
                            NULL);
+  RegisterXactCallback(on_transaction, NULL);
   previous_start = ExecutorStart_hook;
   ExecutorStart_hook = on_start;
   previous_utility = ProcessUtility_hook;

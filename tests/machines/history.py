@@ -1,23 +1,27 @@
-"""Cuts, heals and powers off machines by a seed, while clients write and read.
+"""Cuts, stalls, heals and powers off machines by a seed, while clients write and read.
 
-No acknowledged commit may be lost. A read is stale if it lacks a commit that was acknowledged
-before the read began. Only a replaced primary that was cut off may serve one, within its lease.
+No acknowledged commit may be lost, and no read may be stale: it has each commit that was
+acknowledged before the read began.
 
-Controls show that both checks can fail on the same history: further writers use
-`synchronous_commit: local`, and the first step cuts the leader off until its lease expires.
+Controls show that both checks can fail on the same history: further clients bypass the gate of the
+server module, and their commits wait for no standby. The first step cuts the leader off until its
+lease expires.
 """
 import bisect
 import random
+import signal
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from tempfile import gettempdir
 from typing import Any
 
+from psycopg2.extensions import make_dsn  # type: ignore[import]
+
 from clients import TABLE, TIMELINE, Ack, Client, Writer, acks_of, ask, await_acks, lost_rows
 from clients import query, remote_strings, running, server_string
-from machines import APPLICATION, NODES, Failure, Link, Site, address, both_ways, now, others
-from machines import parser_of, say, started
+from machines import APPLICATION, NODES, Failure, Link, Site, both_ways, now, others
+from machines import parser_of, say, send, started
 
 
 @dataclass(frozen=True)
@@ -34,15 +38,6 @@ class Read:
 class StaleRead:
     read: Read
     missing: Ack  # the last commit that the read should have seen
-
-
-@dataclass(frozen=True)
-class Isolation:
-    """A server has lost both other machines, so it can't renew its lease."""
-
-    server: str
-    begin: float
-    lease_end: float  # at the latest
 
 
 class Reader(Client):
@@ -76,42 +71,39 @@ def stale_reads(reads: Sequence[Read], writers: Sequence[Writer]) -> list[StaleR
     return out
 
 
-def is_allowed(stale: StaleRead, isolations: Sequence[Isolation]) -> bool:
-    read = stale.read
-    is_replaced = read.timeline is not None and read.timeline < stale.missing.timeline
-    return is_replaced and any(
-        cut.server == read.server and cut.begin < read.end and read.begin < cut.lease_end
-        for cut in isolations
-    )
-
-
 class Faults:
     def __init__(self, site: Site) -> None:
         self.site = site
         self.cuts: set[Link] = set()
         self.off: set[int] = set()
-        self.isolations: list[Isolation] = []
-
-    def isolated(self) -> set[int]:
-        def is_lost(node: int, peer: int) -> bool:
-            return peer in self.off or bool(both_ways(node, [peer]) & self.cuts)
-
-        return {node for node in NODES if all(is_lost(node, peer) for peer in others(node))}
+        self.refusing: set[int] = set()
 
     def add(self, text: str, cuts: set[Link], off: set[int]) -> None:
         say(f"  {text}")
-        before, begin = self.isolated(), now()
         for node in off - self.off:
             self.site.power_off(node)
         self.off |= off
         self.cuts |= cuts
-        self.site.cut(self.cuts)
-        for node in self.isolated() - before:
-            self.isolations.append(Isolation(address(node), begin, now() + self.site.ttl))
+        self.site.cut(self.cuts, self.refusing)
+
+    def stall(self, node: int, seconds: float) -> None:
+        """The machine wakes up with open requests, before it hears of a successor."""
+        stalled = self.site.server(node) + self.site.agent_and_guard(node)
+        send(signal.SIGSTOP, stalled)
+        self.add(f"machine {node} stalls for {seconds:.1f} s", both_ways(node, others(node)), set())
+        time.sleep(seconds)
+        send(signal.SIGCONT, stalled)
 
     def draw(self, chance: random.Random, leader: int) -> None:
         node = chance.choice([leader, leader, leader, *others(leader)])
         peers, peer = others(node), chance.choice(others(node))
+        if node not in self.off and chance.random() < 0.15:
+            return self.stall(node, chance.uniform(1, 3))
+        if chance.random() < 0.2:
+            self.refusing.add(node)
+            return self.add(
+                f"machine {node} refuses the other nodes", both_ways(node, peers), set()
+            )
         kinds: list[tuple[str, set[Link], set[int]]] = [
             ("is cut off", both_ways(node, [*peers, APPLICATION]), set()),
             ("is cut off together with the clients", both_ways(node, peers), set()),
@@ -126,7 +118,7 @@ class Faults:
 
     def heal(self) -> None:
         say("  all is healed")
-        self.cuts = set()
+        self.cuts, self.refusing = set(), set()
         self.site.cut(self.cuts)
         while self.off:
             self.site.power_on(self.off.pop())
@@ -161,18 +153,6 @@ def play(site: Site, faults: Faults, routed: list[Writer], seed: int, steps: int
     await_acks(routed, 3)
 
 
-def report(stale: list[StaleRead], acks: list[Ack], kind: str) -> None:
-    """Tells for how long after a successor's first commit a kind of client has read stale rows."""
-
-    def age(read: Read) -> float:
-        return read.begin - min(ack.end for ack in acks if ack.timeline > (read.timeline or 0))
-
-    last = {each.read.timeline: each.read for each in stale if each.read.kind == kind}
-    count = sum(each.read.kind == kind for each in stale)
-    ages = "".join(f"; for {age(read):.2f} s on timeline {key}" for key, read in last.items())
-    say(f"{kind}: {count} stale reads{ages}")
-
-
 def main() -> None:
     parser = parser_of("history", __doc__, {})
     parser.add_argument("--seed", type=int, default=1, help="default: 1")
@@ -185,10 +165,12 @@ def main() -> None:
         routes += [("remote router", string) for string in remote_strings(site)]
         servers = [("direct", server_string(site, node)) for node in NODES]
         writers = [Writer(kind, string.__str__) for kind, string in routes + servers]
-        careless = [Writer(kind, string.__str__, commit="local") for kind, string in servers]
+        ungated = [make_dsn(string, options="-c spilo.internal=on") for _, string in servers]
+        careless = [Writer("direct", string.__str__, commit="local") for string in ungated]
+        careless_readers = [Reader("direct", string.__str__, writers) for string in ungated]
         readers = [Reader(kind, string.__str__, writers) for kind, string in routes + servers]
         faults = Faults(site)
-        clients = [*writers, *careless, *readers]
+        clients = [*writers, *careless, *readers, *careless_readers]
         for client in clients:
             client.pause = 0.1
         with running(clients):
@@ -201,19 +183,15 @@ def main() -> None:
         say(f"{len(acks)} commits on {len(timelines)} timelines, {len(reads)} reads")
         if lost := lost_rows(primary, acks):
             raise Failure(f"{len(lost)} acknowledged commits are lost, first {lost[0]}")
-        stale = stale_reads(reads, writers)
-        if wrong := [each for each in stale if not is_allowed(each, faults.isolations)]:
-            raise Failure(f"{len(wrong)} stale reads break the guarantees, first {wrong[0]}")
-        for kind in dict(routes + servers):
-            report(stale, acks, kind)
+        if stale := stale_reads(reads, writers):
+            raise Failure(f"{len(stale)} reads are stale, first {stale[0]}")
 
-        short_leases = [replace(cut, lease_end=cut.begin + 1) for cut in faults.isolations]
         controls = {
             "lost commits with `synchronous_commit: local`": len(
                 lost_rows(primary, acks_of(careless))
             ),
-            "reads that a lease of 1 s would forbid": sum(
-                not is_allowed(each, short_leases) for each in stale
+            "stale reads past the gate": sum(
+                len(stale_reads(each.reads, writers)) for each in careless_readers
             ),
         }
         for text, count in controls.items():

@@ -242,17 +242,22 @@ class Site:
     def power_on(self, node: int) -> None:
         self.order("power_on", node)
 
-    def filter(self, machine: int, matches: Iterable[str]) -> None:
-        """The machine drops the arriving packets that meet one of these matches of iptables."""
-        rules = "".join(f"-A INPUT -i eth0 {match} -j DROP\n" for match in matches)
+    def filter(self, machine: int, matches: Iterable[str], refuses: bool = False) -> None:
+        """The machine drops or refuses the arriving packets that meet a match of iptables."""
+        target = "-p tcp -j REJECT --reject-with tcp-reset" if refuses else "-j DROP"
+        rules = "".join(f"-A INPUT -i eth0 {match} {target}\n" for match in matches)
         namespace = f"--net=/run/netns/machine{machine}"
         run("nsenter", namespace, "iptables-restore", stdin=f"*filter\n{rules}COMMIT\n")
 
-    def cut(self, links: set[Link]) -> None:
-        """Only these links are then cut. A machine boots without cuts."""
+    def cut(self, links: set[Link], refusing: Iterable[int] = ()) -> None:
+        """Only these links are then cut. A machine boots without cuts.
+
+        The machines in `refusing` answer with resets, which the other machines let through.
+        """
         for machine in (*self.nodes, APPLICATION):
             if os.path.exists(f"/run/netns/machine{machine}"):
-                self.filter(machine, [f"-s {address(a)}" for a, b in links if b == machine])
+                sources = [a for a, b in links if b == machine and a not in refusing]
+                self.filter(machine, [f"-s {address(a)}" for a in sources], machine in refusing)
 
 
 AnySite = TypeVar("AnySite", bound=Site)

@@ -27,4 +27,4 @@ expect() {
 
 if [ $# -gt 0 ]; then run "$@"; exit; fi
 for mode in 0 1; do expect holds -DQUORUM="$mode"; done
-for plant in {1..11}; do expect violated -DQUORUM=1 -DPLANT="$plant"; done
+for plant in {1..12}; do expect violated -DQUORUM=1 -DPLANT="$plant"; done

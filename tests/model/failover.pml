@@ -1,7 +1,7 @@
 /* Failover with a fence, three nodes, no clocks. Run it with check.sh.
  *
  * Checked: a commit that any primary acknowledges, at any time, is in the WAL with which each
- * later timeline began.
+ * later timeline began. And the answer lease that such a commit gives has expired by then.
  *
  * The leader key can vanish at any moment (false suspicion, expiry, a person). Nothing ever stops
  * an old primary. Every step can be late or never happen, which covers dead nodes, cut links and
@@ -26,7 +26,8 @@
  *                8 the grant does not make the last leader a voter
  *                9 a standby is complete without all WAL that the new leader has inherited
  *               10 a fetch confirms commits if its source is a primary
- *               11 no mistake: fails if commits are acknowledged on three timelines (the model moves)
+ *               11 the winner does not wait for the answer lease
+ *               12 no mistake: fails if commits are acknowledged on three timelines (the model moves)
  */
 #ifndef PLANT
 #define PLANT 0
@@ -74,6 +75,7 @@ byte sent[3]; /* 1: on its way or refused; 2: written, but not answered */
 short confirmed[9]; /* the waiting commits that a standby has confirmed */
 /* the checker */
 short acked, began[GRANTS + 1];
+short expired; /* the records that were written more than one answer lease ago, at least */
 byte changes;
 hidden int i, c;
 
@@ -90,7 +92,8 @@ hidden int i, c;
 
 inline check() {
   for (i : 1 .. GRANTS) { assert(began[i] == 0 || WITHIN(acked & (B(3 * i) - 1), began[i])) }
-#if PLANT == 11
+  for (i : 1 .. GRANTS) { assert(began[i] == 0 || WITHIN(acked & (B(3 * i) - 1), expired)) }
+#if PLANT == 12
   assert(!((acked & 6) && (acked & 48) && (acked & 384)));
 #endif
   skip
@@ -126,6 +129,9 @@ inline next_term() {
 
 /* sync_after_us() and first_sync_names() */
 inline take_lock(strict) {
+#if PLANT != 11
+  expired = expired | wal[ME]; /* awaits_last_answers() */
+#endif
   if
   :: quorum > 0 && PLANT != 8 -> voters = voters | B(sync_leader)
   :: quorum > 0 && PLANT == 8 -> quorum = 0

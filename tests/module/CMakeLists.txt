@@ -2,6 +2,7 @@
 set(with_major ${CMAKE_SOURCE_DIR}/tests/newer/with_major.sh)
 set(loading ${CMAKE_CURRENT_SOURCE_DIR}/loading.sh $<TARGET_FILE_DIR:spilod>)
 set(regression ${CMAKE_CURRENT_SOURCE_DIR}/regression.sh $<TARGET_FILE_DIR:spilod>)
+set(answers ${CMAKE_CURRENT_SOURCE_DIR}/answers.sh $<TARGET_FILE_DIR:spilod>)
 
 # spilo_module_test(NAME SECONDS COMMAND…): SECONDS is roughly how long the test takes.
 function(spilo_module_test name seconds)
@@ -16,6 +17,7 @@ if(NOT SPILO_MODULE OR NOT SPILO_BUILD_PROGRAMS)
 endif()
 
 spilo_module_test(loading 20 ${loading} libraries private_copy by_hand backup absent)
+spilo_module_test(answers 15 ${answers})
 spilo_module_test(upgrade_check 10 ${with_major} 15 ${loading} upgrade_check)
 spilo_module_test(build 5 ${CMAKE_CURRENT_SOURCE_DIR}/build.sh ${CMAKE_SOURCE_DIR})
 
@@ -26,5 +28,6 @@ set_tests_properties(module_regression module_regression_valgrind PROPERTIES RES
 spilo_long(module_extensions module_regression module_regression_valgrind)
 foreach(major RANGE 13 19)
   spilo_module_test(loading_on_${major} 15 ${with_major} ${major} ${loading} libraries absent)
-  spilo_long(module_loading_on_${major})
+  spilo_module_test(answers_on_${major} 15 ${with_major} ${major} ${answers})
+  spilo_long(module_loading_on_${major} module_answers_on_${major})
 endforeach()

@@ -192,6 +192,7 @@ class Node {
     params.set("host", "127.0.0.1").set("port", std::to_string(options.port));
     params.set("user", options.superuser.username).set("password", options.superuser.password);
     params.set("dbname", "postgres");
+    params.set("options", "-c spilo.internal=on");  // no agent opens the gate of the server module
     const auto deadline = bench_.clock.now() + std::chrono::seconds(50);
     return run(bench_.io, pg::Connection::open(bench_.clock, params, deadline));
   }

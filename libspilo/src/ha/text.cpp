@@ -134,6 +134,7 @@ std::string_view name_of(const Event& event) noexcept {
       "failsafe-answered",
       "slots-synced",
       "sync-names-set",
+      "gate-set",
       "guard-ready",
       "watchdog-set",
       "leader-probed"};

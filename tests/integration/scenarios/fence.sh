@@ -24,6 +24,7 @@ fence_round() { # fence_round [SETTING=VALUE…]
   need "all replicas stream" soon replicas_stream
   need "commits wait for the standbys" soon has_voters
   OLD=$LEADER
+  [[ $* == *fast_failover=false* ]] || need "it may be replaced early" soon gate_is closed
   [[ $* == *failsafe_mode=false* ]] || need "all members can promise" soon all_in_failsafe
   for node in "${NODES[@]}"; do MARK[$node]=$(log_mark "$node"); done
 }
@@ -89,7 +90,14 @@ refuse_standbys() { # refuse_standbys [MATCH…]
   # A standby notices the firewall only when it confirms WAL, and the client's commit may already wait.
   sql "$OLD" "set synchronous_commit = local; select from pg_logical_emit_message(true, 'fence', '')" 2>/dev/null
 }
-old_commit_waits() { [ "$(sql "$OLD" "select count(*) > 0 from pg_stat_activity where wait_event = 'SyncRep'")" = t ]; }
+old_commit_waits() { # for a standby, or at the gate of the server module
+  [ "$(sql "$OLD" "select count(*) > 0 from pg_stat_activity
+    where wait_event in ('SyncRep', 'Extension') and backend_type = 'client backend'")" = t ]
+}
+gate_is() { [ "$(sql "$OLD" "show spilo.gate")" = "$1" ]; }
+old_reads() { # old_reads SECONDS
+  GATED=1 PGOPTIONS="-c statement_timeout=${1}s" sql "$OLD" "select" 2>/dev/null
+}
 
 # All processes of the leader are killed. The ttl is long, so a wait for the lease would show in the outage. Failsafe mode is off, or each round would
 # wait that long for the restarted agent.
@@ -149,11 +157,32 @@ scenario_fence_lost_machine() {
 
   cut "$OLD" "$MEMBER_HOST,$(node_host "$REPLICA")"
   replaced
+  check "the old primary answers no read" eval '! old_reads 1'
   check "the silence has cost it the lock" standby_logged "revoking the lock of $OLD: .* silent"
   voters_fenced
   mend "$OLD"
   end_round
   waited_for_no_lease
+}
+
+# Reads need neither the agent nor, after a moment, a standby. Without a standby the leader is not
+# replaced before its lease ends.
+scenario_fence_reads() {
+  local TTL=30 ONLY_MODE=strict node
+  fence_round
+  before_failure
+  kill -STOP "${SPILOD[$OLD]}"
+  a_while 1 # longer than the lease of an answer
+  check "the primary answers without its agent" old_reads 20
+  kill -CONT "${SPILOD[$OLD]}"
+
+  for node in "$REPLICA" "$OTHER"; do cut "$node" "$(node_host "$OLD")"; done
+  a_while 1
+  check "the primary answers without its standbys" old_reads 20
+  check "through the open gate" gate_is open
+  for node in "$REPLICA" "$OTHER"; do mend "$node"; done
+  need "the gate closes again" soon gate_is closed
+  end_round
 }
 
 # The fence makes the second ttl unnecessary that a frozen leader gets otherwise.

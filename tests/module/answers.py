@@ -1,0 +1,335 @@
+"""answers.py BIN: what a client gets from a primary with the module whose standby confirms nothing.
+
+The servers run without an agent. PG_BIN names PostgreSQL's programs; ONLY selects tests by name.
+"""
+import os
+import pwd
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).parents[1] / "router"))
+from protocol_client import SYNC, Client, Closed, execute, message, parse, query  # noqa: E402
+
+PROGRAMS = Path(os.environ["PG_BIN"])
+WORK = Path(tempfile.mkdtemp(prefix="spilo-answers-"))
+ACCOUNT = pwd.getpwnam("postgres") if os.getuid() == 0 else None
+os.environ.update(PGUSER="postgres", PGPASSWORD="unused")
+
+
+def run(program, *arguments):
+    user = {"user": ACCOUNT.pw_uid, "group": ACCOUNT.pw_gid} if ACCOUNT else {}
+    command = [PROGRAMS / program, *map(str, arguments)]
+    return subprocess.run(command, check=True, cwd=WORK, stdout=subprocess.PIPE, **user).stdout
+
+
+def until(condition, what):
+    deadline = time.monotonic() + 50
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out: {what}"
+        time.sleep(0.01)
+
+
+class Server:
+    running = []
+
+    def __init__(self, name, settings, source=None):
+        self.data = WORK / name
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.port = free.getsockname()[1]
+        if source:
+            upstream = f"host=127.0.0.1 port={source.port} application_name={name}"
+            run("pg_basebackup", "-NR", "-c", "fast", "-D", name, "-U", "postgres", "-d", upstream)
+        else:
+            run("initdb", "-N", "-A", "trust", "-U", "postgres", "-D", name)
+        with open(self.data / "postgresql.conf", "a") as file:
+            file.write(f"port={self.port}\nunix_socket_directories=''\nfsync=off\n")
+            file.write("listen_addresses='127.0.0.1'\nshared_buffers=16MB\nautovacuum=off\n")
+            file.write("\n".join(["max_prepared_transactions=2", *settings, ""]))
+        self.start()
+        self.running.append(self)
+
+    def start(self):
+        module = f"--shared_preload_libraries={WORK}/module.so"
+        run("pg_ctl", "-D", self.data, "-l", f"{self.data}.log", "-o", module, "start")
+        self.own = self.client(options="-c spilo.internal=on -c synchronous_commit=local")
+
+    def stop(self):
+        run("pg_ctl", "-D", self.data, "-m", "immediate", "stop")
+
+    def client(self, **startup):
+        return Client("127.0.0.1", self.port, tls="off", **startup)
+
+
+class Request:
+    """A request of a new session, whose answer is read later."""
+
+    def __init__(self, request, **startup):
+        self.client = primary.client(**startup)
+        self.pid = struct.unpack("!i", self.client.key[:4])[0]
+        self.client.send(query(request) if isinstance(request, str) else request)
+
+    def waits_for(self, event):
+        question = f"SELECT wait_event FROM pg_stat_activity WHERE pid = {self.pid}"
+        until(lambda: primary.own.ask(question) == event, f"a wait for {event}")
+        return self
+
+    def cancel(self):
+        self.client.cancel()
+        status = Path(f"/proc/{self.pid}/status")
+        until(lambda: "ShdPnd:\t0000000000000000" in status.read_text(), "the signal")
+
+    def terminate(self):
+        primary.own.ask(f"SELECT pg_terminate_backend({self.pid})")
+
+    def answer(self):
+        """The types of the messages up to ReadyForQuery, and the SQLSTATE of an error."""
+        found = ""
+        try:
+            while (answer := self.client.receive())[0] != "Z":
+                found += answer[0]
+                if answer[0] in "EN":
+                    found += answer[1].split(b"\0C")[1][:5].decode()
+        except Closed as end:
+            return f"{found} closed {end.args[0]}"
+        self.client.close()
+        return found
+
+
+class Stall:
+    """The standby confirms nothing meanwhile."""
+
+    def __enter__(self):
+        question = "SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"
+        until(lambda: primary.own.ask(question), "the standby")
+        assert Request("SELECT 1").answer() == "TDC"
+        self.sender = int(primary.own.ask(question))
+        os.kill(self.sender, signal.SIGSTOP)
+
+    def __exit__(self, *_):
+        os.kill(self.sender, signal.SIGCONT)
+
+
+def set_gate(state, number=None):
+    assert primary.own.ask(f"SET spilo.gate = '{state} {number or time.monotonic_ns()}'") == ""
+
+
+def lease_expires():
+    """Reads until a read waits. Returns that request."""
+    return Request("DO 'BEGIN LOOP PERFORM pg_sleep(0.01) FROM t; END LOOP; END'").waits_for(
+        "Extension"
+    )
+
+
+def expect(request, *answers):
+    got = request.answer()
+    assert got in answers, f"got {got!r} instead of {answers}"
+
+
+def test_cancel_leaves_commit_waiting():
+    set_gate("open")
+    for name in "ab":
+        primary.own.ask(f"BEGIN; INSERT INTO t VALUES (NULL); PREPARE TRANSACTION '{name}'")
+    insert = "INSERT INTO t VALUES (NULL)"
+    cases = [
+        (insert, "C"),
+        (parse("", insert) + execute("") + SYNC, "12C"),
+        (f"BEGIN; {insert}; COMMIT", "CCC"),
+        ("COMMIT PREPARED 'a'", "C"),
+        ("ROLLBACK PREPARED 'b'", "C"),
+        (f"BEGIN; {insert}; COMMIT; SELECT pg_sleep(100)", "CCCE57014"),
+        (f"DO 'BEGIN {insert}; COMMIT; PERFORM pg_sleep(100); END'", "E57014"),
+    ]
+    for sql, answer in cases:
+        with Stall():
+            request = Request(sql).waits_for("SyncRep")
+            request.cancel()
+            request.waits_for("SyncRep")
+        expect(request, answer)
+    with Stall():
+        request = Request(f"BEGIN; {insert}; PREPARE TRANSACTION 'a'").waits_for("SyncRep")
+        request.cancel()
+    expect(request, "CCC")
+    primary.own.ask("ROLLBACK PREPARED 'a'")
+
+
+def test_timeout_ends_committing_loop():
+    loop = "DO 'BEGIN LOOP INSERT INTO t VALUES (NULL); COMMIT; END LOOP; END'"
+    for _ in range(10):
+        expect(Request(loop, options="-c statement_timeout=30"), "E57014")
+
+
+def test_failed_commit_prepared_leaves_session_cancellable():
+    request = Request("BEGIN; SAVEPOINT s; COMMIT PREPARED 'none'")
+    assert request.client.results() == ["25001"]
+    request.client.send(query("ROLLBACK TO s; SELECT pg_sleep(100)"))
+    request.waits_for("PgSleep").cancel()
+    expect(request, "CTE57014")
+
+
+# Each statement has begun before the lease expires, and has its result only afterwards.
+LOCK = "pg_advisory_xact_lock_shared(1)"
+LATE_ANSWERS = [
+    (f"SELECT {LOCK}, 'old'", "T", "TDC"),
+    (f"SELECT FROM t WHERE {LOCK}::text = 'no row'", "T", "TC"),
+    (f"COPY (SELECT {LOCK}, 'old') TO STDOUT", "H", "HdcC"),
+    (f"SELECT 1 / length({LOCK}::text)", "T", "TE22012"),
+    (f"INSERT INTO t SELECT length({LOCK}::text)", "", "E23505"),
+    (f"DO $$BEGIN PERFORM {LOCK}; RAISE NOTICE 'old'; END$$", "", "N00000C"),
+    (message("F", struct.pack("!ihhhiqh", 3090, 1, 1, 1, 8, 1, 0)), "", "V"),
+]
+
+
+def hold_late_answers(end):
+    primary.own.ask("SELECT pg_advisory_lock(1)")
+    requests = [Request(sql).waits_for("advisory") for sql, _, _ in LATE_ANSWERS]
+    with Stall():
+        reader = lease_expires()
+        primary.own.ask("SELECT pg_advisory_unlock(1)")
+        for request in requests:
+            end(request.waits_for("Extension"))
+        reader.cancel()
+        expect(reader, "E57014")
+        for request in requests if end is not id else []:
+            request.client.input.peek(1)  # the wait ends before the standby returns
+    return zip(requests, LATE_ANSWERS)
+
+
+def test_answers_wait_for_standby():
+    for request, (_, _, answer) in hold_late_answers(id):
+        expect(request, answer)
+
+
+def test_cancel_discards_answer():
+    for request, (_, before, _) in hold_late_answers(Request.cancel):
+        expect(request, before + "E57014")
+
+
+def test_termination_discards_answer():
+    for request, (_, before, _) in hold_late_answers(Request.terminate):
+        expect(request, before + " closed 57P01", before + " closed none")
+
+
+def test_timeout_ends_wait_and_nothing_runs():
+    with Stall():
+        reader = lease_expires()
+        options = "-c statement_timeout=50 -c synchronous_commit=off"
+        for sql in "INSERT INTO t VALUES (9)", "UPDATE t SET n = n WHERE false", "SELECT 1":
+            expect(Request(sql, options=options), "E57014")
+        assert primary.own.ask("SELECT n FROM t WHERE n = 9") == ""
+        assert int(primary.own.ask("SHOW spilo.gate_wait")) > 100
+        assert standby.client().ask("SELECT 1") == "1"
+        reader.terminate()
+    until(lambda: primary.own.ask("SHOW spilo.gate_wait") == "0", "the confirmation")
+
+
+def test_only_latest_command_of_superuser_opens_gate():
+    primary.own.ask("CREATE ROLE plain LOGIN")
+    assert primary.client(user="plain").ask(f"SET spilo.gate = 'open {2**62}'") == "42501"
+    assert primary.client().ask("SET spilo.internal = on") == "55P02"
+    set_gate("open", 1)
+    with Stall():
+        lease_expires().terminate()
+        request = Request("SELECT 1").waits_for("Extension")
+        set_gate("open")
+        expect(request, "TDC")
+
+
+def test_idle_server_writes_no_probe():
+    assert Request("SELECT 1").answer() == "TDC"
+    begin = primary.own.ask("SELECT pg_current_wal_insert_lsn()")
+    primary.own.ask("SELECT pg_sleep(0.6)")
+    primary.own.ask("INSERT INTO t VALUES (NULL)")
+    end = primary.own.ask("SELECT pg_current_wal_flush_lsn()")
+    records = run("pg_waldump", "-p", primary.data / "pg_wal", "-s", begin, "-e", end)
+    assert b"COMMIT" in records and b"NOOP" not in records
+
+
+def retries(row):
+    insert = f"INSERT INTO t VALUES ({row})"
+    return Request(insert + " ON CONFLICT DO NOTHING"), Request(insert)
+
+
+def test_retry_of_terminated_commit_waits():
+    set_gate("open")
+    with Stall():
+        first = Request("INSERT INTO t VALUES (1)").waits_for("SyncRep")
+        requests = [request.waits_for("transactionid") for request in retries(1)]
+        first.terminate()
+        expect(first, "N57P01 closed none")
+        for request in requests:
+            request.waits_for("SyncRep")
+        expect(Request("SELECT FROM t WHERE n = 1"), "TDC")
+    expect(requests[0], "C")
+    expect(requests[1], "E23505")
+
+
+def test_retry_after_crash_waits():
+    set_gate("open")
+    assert Request("SELECT 1").answer() == "TDC"
+    standby.stop()
+    first = Request("INSERT INTO t VALUES (2)").waits_for("SyncRep")
+    set_gate("closed")
+    reader = lease_expires()
+    primary.stop()
+    expect(first, "N57P01 closed none", "N57P02 closed none")
+    expect(reader, "N57P01 closed none", "N57P02 closed none")
+    primary.start()
+    reader = Request("SELECT FROM t WHERE n = 2").waits_for("Extension")
+    set_gate("open")
+    expect(reader, "TDC")
+    requests = [request.waits_for("SyncRep") for request in retries(2)]
+    standby.start()
+    until(lambda: primary.own.ask("SELECT sync_state FROM pg_stat_replication") == "sync", "sync")
+    expect(Request("INSERT INTO t VALUES (NULL)"), "C")
+    expect(requests[0], "C")
+    expect(requests[1], "E23505")
+
+
+def test_subscription_confirms_what_standby_has():
+    publisher = Server("publisher", ["wal_level=logical"])
+    publisher.own.ask("CREATE TABLE s (n int); CREATE PUBLICATION p FOR TABLE s")
+    primary.own.ask("CREATE TABLE s (n int)")
+    source = f"host=127.0.0.1 port={publisher.port} user=postgres dbname=postgres"
+    primary.own.ask(f"CREATE SUBSCRIPTION s CONNECTION '{source}' PUBLICATION p")
+    until(lambda: primary.own.ask("SELECT srsubstate FROM pg_subscription_rel") in "sr", "the copy")
+    worker = "SELECT wait_event FROM pg_stat_activity JOIN pg_stat_subscription USING (pid)"
+    with Stall():
+        end = publisher.own.ask("INSERT INTO s VALUES (1) RETURNING pg_current_wal_insert_lsn()")
+        confirmed = f"SELECT bool_or(confirmed_flush_lsn > '{end}') FROM pg_replication_slots"
+        until(lambda: "SyncRep" in primary.own.ask(worker), "the worker's wait")
+        assert publisher.own.ask(confirmed) == "f"
+    until(lambda: publisher.own.ask(confirmed) == "t", "the confirmation")
+    until(lambda: standby.own.ask("SELECT n FROM s") == "1", "the row on the standby")
+
+
+try:
+    if ACCOUNT:
+        os.chown(WORK, ACCOUNT.pw_uid, ACCOUNT.pw_gid)
+    major = run("postgres", "--version").split()[2].decode().replace("rc", ".").split(".")[0]
+    shutil.copy(f"{sys.argv[1]}/spilo-module-{major}.so", WORK / "module.so")
+    # Logging a duration handles interrupts between a commit and its answer.
+    settings = ["synchronous_standby_names=standby", "log_min_duration_statement=0"]
+    primary = Server("primary", settings)
+    primary.own.ask("CREATE TABLE t (n int UNIQUE); INSERT INTO t VALUES (0)")
+    standby = Server("standby", [], primary)
+    for name, test in list(globals().items()):
+        if name.startswith("test_") and os.environ.get("ONLY", "") in name:
+            set_gate("closed")
+            print(name, flush=True)
+            test()
+except BaseException:
+    for log in WORK.glob("*.log"):
+        print(*log.read_text().splitlines()[-12:], sep="\n")
+    raise
+finally:
+    for server in Server.running:
+        if (server.data / "postmaster.pid").exists():
+            server.stop()
+    shutil.rmtree(WORK)
