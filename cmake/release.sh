@@ -71,7 +71,9 @@ make_packages() {
   local major
   "$top/cmake/packages.sh" "$build" "$files"
   [[ $arm64 = yes && $(uname -m) != aarch64 ]] && grep -qx 'SPILO_PORTABLE:BOOL=ON' "$build/CMakeCache.txt" || return 0
-  for major in "${released_majors[@]}"; do install_server_headers "$major" aarch64; done
+  for major in "${released_majors[@]}"; do
+    install_server_headers "$major" aarch64 || echo "The packages for arm64 get no module for PostgreSQL $major."
+  done
   "$top/cmake/arm64/build.sh" "$build-arm64"
   "$top/cmake/packages.sh" "$build-arm64" "$files"
 }
