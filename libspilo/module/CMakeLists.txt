@@ -72,12 +72,16 @@ message(STATUS "The server module is built for PostgreSQL ${names}")
 enable_language(C)
 file(GLOB sources CONFIGURE_DEPENDS *.c)
 
-# Some server headers include the headers of libraries that the module does not use. No struct
-# changes its layout without ENABLE_GSS. A server that was built with an old C library includes
-# xlocale.h, whose declarations are now in locale.h.
+# The headers may come from a system with other libraries. No struct changes its layout without
+# ENABLE_GSS. An old C library has xlocale.h, and a new one declares strlcpy(). A server that runs on
+# an older C library has that function itself.
 set(generated ${CMAKE_CURRENT_BINARY_DIR}/include)
-file(CONFIGURE OUTPUT ${generated}/prelude.h CONTENT "#include <postgres.h>\n#undef ENABLE_GSS\n")
 file(CONFIGURE OUTPUT ${generated}/xlocale.h CONTENT "#include <locale.h>\n")
+file(CONFIGURE OUTPUT ${generated}/prelude.h CONTENT [[
+#include <postgres.h>
+#undef ENABLE_GSS
+extern size_t strlcpy(char*, const char*, size_t);
+]])
 
 foreach(major IN LISTS majors)
   set(target spilo_module_${major})
