@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # regression.sh BIN [--valgrind]: PostgreSQL's own regression tests, on a primary that has the server
-# module and a synchronous standby. The tests come from Debian's source package of the server.
+# module and a synchronous standby. Each session reports its state, as for a router.
+# The tests come from Debian's source package of the server.
 # With --valgrind, each memory error whose stack has a function of the module fails the test.
 set -uo pipefail
 BIN=$1 STORE=sqlite SCENARIO=regression
@@ -66,11 +67,21 @@ start standby
 need "the standby is synchronous" soon gives sync 'SELECT sync_state FROM pg_stat_replication'
 need "the module is loaded" gives 1 "SELECT count(*) FROM pg_settings WHERE name = 'spilo.module'"
 
+relay_port=0
+free_port relay_port
+/usr/bin/python3 "$here/drop_reports.py" "$relay_port" "${PG_PORT[primary]}" >relay.log 2>&1 &
+relay=$!
+trap 'status=$?; kill $relay; (exit $status); finish' EXIT
+export PGOPTIONS='-c spilo.reports=2' PGSSLMODE=disable PGGSSENCMODE=disable
+need "the relay listens" soon "$PG_BIN/pg_isready" -q -h 127.0.0.1 -p "$relay_port" -U postgres
+
 cd "$tests" || exit 1
 check "the regression tests pass" as_user "$PG_BIN/../lib/pgxs/src/test/regress/pg_regress" \
-  "--bindir=$PG_BIN" --host=127.0.0.1 "--port=${PG_PORT[primary]}" --user=postgres \
+  "--bindir=$PG_BIN" --host=127.0.0.1 "--port=$relay_port" --user=postgres \
   "--dlpath=$tests" --max-connections=4 --schedule=parallel_schedule
 [ ! -s regression.diffs ] || head -n 300 regression.diffs
+unset PGOPTIONS
+check "the sessions have reported" grep -q 'a report' "$WORK/relay.log"
 check "the standby has survived" gives sync 'SELECT sync_state FROM pg_stat_replication'
 [ $# = 1 ] || check "Valgrind finds no error in the module" eval \
   '! grep -B 8 -E "spilo-module|libspilo/module/" "$WORK"/primary/valgrind.*'
