@@ -18,9 +18,10 @@ fetch_source() {
   other_suite "$(. /etc/os-release && echo "$VERSION_CODENAME")" || return 1
   # The machine's own sources include the security updates.
   cp /etc/apt/sources.list.d/* /etc/apt/sources.list "$work/sources" 2>/dev/null
-  sed -i 's/^deb /deb-src /; s/^Types: .*/Types: deb-src/' "$work"/sources/*
+  sed -i 's/^deb \(.*\)/&\ndeb-src \1/; s/^Types: .*/Types: deb deb-src/' "$work"/sources/*
   "${apt[@]}" update >/dev/null 2>&1
-  "${apt[@]}" source --download-only "postgresql-$major=$version" &&
+  "${apt[@]}" download "postgresql-server-dev-$major=$version" && dpkg -x ./*.deb package &&
+    "${apt[@]}" source --download-only "postgresql-$major=$version" &&
     tar -xf postgresql-*.orig.tar.* --strip-components=1 --wildcards \
       '*/src/test/regress' '*/src/tools/valgrind.supp'
   status=$?
@@ -28,15 +29,11 @@ fetch_source() {
   return $status
 }
 
+# This library needs the headers of the server's own minor version.
 build_test_library() {
-  local headers
-  install_server_headers "$major" || return 1
-  for headers in "/usr/include/postgresql/$major/server" "$headers_root/$(uname -m)/$major"; do
-    [ ! -d "$headers" ] || break
-  done
   cp "$PG_BIN"/../lib/{autoinc,refint}.so "$tests" &&
-    cc -shared -fPIC -O1 -w -fno-strict-aliasing -fwrapv -D_GNU_SOURCE -I "$headers" \
-      "$tests/regress.c" -o "$tests/regress.so"
+    cc -shared -fPIC -O1 -w -fno-strict-aliasing -fwrapv -D_GNU_SOURCE \
+      -I "package/usr/include/postgresql/$major/server" "$tests/regress.c" -o "$tests/regress.so"
 }
 
 start() { # start NODE [WRAPPER…]
