@@ -96,6 +96,8 @@ need "all nodes use the configuration" test "$(grep -c '|7MB|' "$WORK/released")
 step "upgrade in a pause"
 replace_in_pause "$old" "$new"
 is_whole "$new"
+need_module() { [ "$(ctl "$new" list | grep -c 'spilo.module: off->on')" = 3 ]; }
+check "each server needs a restart for the module" soon need_module
 
 step "back in a pause"
 replace_in_pause "$new" "$old"
