@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # regression.sh BIN [--valgrind]: PostgreSQL's own regression tests, on a primary that has the server
-# module and a synchronous standby. The tests come from Debian's source package of the server.
+# module and a synchronous standby. Each session reports its state, as for a router.
+# The tests come from Debian's source package of the server.
 # With --valgrind, each memory error whose stack has a function of the module fails the test.
 set -uo pipefail
 BIN=$1 STORE=sqlite SCENARIO=regression
@@ -17,9 +18,10 @@ fetch_source() {
   other_suite "$(. /etc/os-release && echo "$VERSION_CODENAME")" || return 1
   # The machine's own sources include the security updates.
   cp /etc/apt/sources.list.d/* /etc/apt/sources.list "$work/sources" 2>/dev/null
-  sed -i 's/^deb /deb-src /; s/^Types: .*/Types: deb-src/' "$work"/sources/*
+  sed -i 's/^deb \(.*\)/&\ndeb-src \1/; s/^Types: .*/Types: deb deb-src/' "$work"/sources/*
   "${apt[@]}" update >/dev/null 2>&1
-  "${apt[@]}" source --download-only "postgresql-$major=$version" &&
+  "${apt[@]}" download "postgresql-server-dev-$major=$version" && dpkg -x ./*.deb package &&
+    "${apt[@]}" source --download-only "postgresql-$major=$version" &&
     tar -xf postgresql-*.orig.tar.* --strip-components=1 --wildcards \
       '*/src/test/regress' '*/src/tools/valgrind.supp'
   status=$?
@@ -27,15 +29,11 @@ fetch_source() {
   return $status
 }
 
+# This library needs the headers of the server's own minor version.
 build_test_library() {
-  local headers
-  install_server_headers "$major" || return 1
-  for headers in "/usr/include/postgresql/$major/server" "$headers_root/$(uname -m)/$major"; do
-    [ ! -d "$headers" ] || break
-  done
   cp "$PG_BIN"/../lib/{autoinc,refint}.so "$tests" &&
-    cc -shared -fPIC -O1 -w -fno-strict-aliasing -fwrapv -D_GNU_SOURCE -I "$headers" \
-      "$tests/regress.c" -o "$tests/regress.so"
+    cc -shared -fPIC -O1 -w -fno-strict-aliasing -fwrapv -D_GNU_SOURCE \
+      -I "package/usr/include/postgresql/$major/server" "$tests/regress.c" -o "$tests/regress.so"
 }
 
 start() { # start NODE [WRAPPER…]
@@ -66,11 +64,21 @@ start standby
 need "the standby is synchronous" soon gives sync 'SELECT sync_state FROM pg_stat_replication'
 need "the module is loaded" gives 1 "SELECT count(*) FROM pg_settings WHERE name = 'spilo.module'"
 
+relay_port=0
+free_port relay_port
+/usr/bin/python3 "$here/drop_reports.py" "$relay_port" "${PG_PORT[primary]}" >relay.log 2>&1 &
+relay=$!
+trap 'status=$?; kill $relay; (exit $status); finish' EXIT
+export PGOPTIONS='-c spilo.reports=2' PGSSLMODE=disable PGGSSENCMODE=disable
+need "the relay listens" soon "$PG_BIN/pg_isready" -q -h 127.0.0.1 -p "$relay_port" -U postgres
+
 cd "$tests" || exit 1
 check "the regression tests pass" as_user "$PG_BIN/../lib/pgxs/src/test/regress/pg_regress" \
-  "--bindir=$PG_BIN" --host=127.0.0.1 "--port=${PG_PORT[primary]}" --user=postgres \
+  "--bindir=$PG_BIN" --host=127.0.0.1 "--port=$relay_port" --user=postgres \
   "--dlpath=$tests" --max-connections=4 --schedule=parallel_schedule
 [ ! -s regression.diffs ] || head -n 300 regression.diffs
+unset PGOPTIONS
+check "the sessions have reported" grep -q 'a report' "$WORK/relay.log"
 check "the standby has survived" gives sync 'SELECT sync_state FROM pg_stat_replication'
 [ $# = 1 ] || check "Valgrind finds no error in the module" eval \
   '! grep -B 8 -E "spilo-module|libspilo/module/" "$WORK"/primary/valgrind.*'
