@@ -67,7 +67,7 @@ void read_announcement(const std::string& payload, Link::Report& report) try {
 
 // The advisory locks of the protocol. Those with a higher first key name the stuck sessions.
 constexpr int first_key = 1936746860;
-enum class Lock { hold = 1, serving, present, active, unsurveyed, survey, busy, stalled };
+enum class Lock { hold = 1, serving, present, active, unsurveyed, survey, busy = 9, stalled };
 // The second key of WORKING is the server's time, so the lock of a frozen router counts only for 1 s.
 constexpr int working_key = first_key - 1;
 constexpr const char* tenths_now =

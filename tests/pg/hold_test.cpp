@@ -266,6 +266,31 @@ TEST_CASE_FIXTURE(RoutedPrimary, "hold: long transactions get time, or call the 
   CHECK(steps != Contains("the server has"));
 }
 
+TEST_CASE_FIXTURE(RoutedPrimary, "hold: a router gets more time while it renews its request") {
+  admit_router();
+  set_times(R"({"drain_timeout": "100ms", "hold_timeout": 600})");
+  auto router = join();
+  const auto ask_for_time = [&] {
+    router.ask(
+        "SELECT pg_advisory_lock_shared(1936746859, "
+        "((extract(epoch FROM clock_timestamp()) * 10)::int8 % 1000000000)::int)");
+  };
+
+  begin(ha::TaskKind::stop, ha::HoldMode::no_terminate);
+  until([&] {
+    ask_for_time();
+    return router.sees_hold();
+  });
+  const auto held = bench.clock.now();
+  until([&] {
+    ask_for_time();
+    return result.has_value() || bench.clock.now() > held + 500ms;
+  });
+  CHECK_FALSE(result.has_value());
+  // The router still has its locks, as a frozen one would.
+  CHECK(outcome() == Contains("a router has not drained"));
+}
+
 TEST_CASE_FIXTURE(RoutedPrimary, "hold: it never delays fencing, and ends without the agent") {
   admit_router();
   set_times(R"({"drain_timeout": 8})");
