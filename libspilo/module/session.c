@@ -2,6 +2,8 @@
 // new connection. session.md has the format.
 #include "module.h"
 
+#include <limits.h>
+
 #include "access/genam.h"
 #include "access/table.h"
 #include "access/timeline.h"
@@ -52,7 +54,7 @@ static struct {
 static const char* pinned_by;
 static char pinned_detail[NAMEDATALEN];
 static bool has_listened, has_held_cursor, has_changed_catalogs, has_temporary_objects;
-static bool may_restore = true;
+static bool has_new_defaults = true, may_restore = true;
 static char restore_outcome;
 
 void pin_session(const char* reason, const char* detail) {
@@ -221,6 +223,10 @@ static void report_changes(StringInfo report, StringInfo value) {
   put_change(report, PART_LOCKS, value);
   if (has_listened) in_channels = describe_channels(value);
   put_change(report, PART_CHANNELS, value);
+  if (has_new_defaults) {
+    describe_defaults(value);
+    put_change(report, PART_DEFAULTS, value);
+  }
   if (settings_may_have_changed()) {
     in_settings = describe_settings(value);
     put_change(report, PART_SETTINGS, value);
@@ -241,7 +247,7 @@ static void report_changes(StringInfo report, StringInfo value) {
   put_change(report, PART_OBSTACLE, value);
 
   if (IsTransactionState()) CommitTransactionCommand();
-  has_changed_catalogs = false;
+  has_new_defaults = has_changed_catalogs = false;
   // No hook sees the message Close for a cursor.
   session_is_dirty = has_held_cursor;
 }
@@ -300,6 +306,8 @@ static bool restore(StringInfo in) {
       if (!has_replayed(&value)) return false;
     } else if (part == PART_LOCKS) {
       restore_locks(&value);
+    } else if (part == PART_DEFAULTS) {
+      restore_defaults(&value);
     } else if (part == PART_SETTINGS) {
       restore_settings(&value);
     } else if (part == PART_CHANNELS) {
@@ -328,7 +336,7 @@ static void restore_if_asked(void) {
   digits[0] = '\0';
   pgstat_report_activity(STATE_RUNNING, debug_query_string);
 
-  session_is_dirty = true;
+  session_is_dirty = has_new_defaults = true;
   may_restore = !restore(&in);
   restore_outcome = may_restore ? 'b' : 'd';
 }

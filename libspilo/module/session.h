@@ -8,6 +8,7 @@
 typedef enum {
   PART_POSITION = 1,
   PART_LOCKS,
+  PART_DEFAULTS,
   PART_SETTINGS,
   PART_CHANNELS,
   PART_PARSED,    // a statement whose name only the router knows
@@ -36,6 +37,8 @@ extern const char* get_text(StringInfo in);
 
 // session_settings.c
 extern void settings_init(void);
+extern void describe_defaults(StringInfo out);
+extern void restore_defaults(StringInfo in);
 extern bool settings_may_have_changed(void);
 extern const char* describe_settings(StringInfo out);
 extern void restore_settings(StringInfo in);

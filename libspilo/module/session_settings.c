@@ -8,9 +8,9 @@
 #include "utils/memutils.h"
 
 #if PG_VERSION_NUM >= 190000
-#define AS_REAL(setting) (&(setting)->_real)
+#define AS(type, setting) (&(setting)->_##type)
 #else
-#define AS_REAL(setting) ((struct config_real*)(setting))
+#define AS(type, setting) ((struct config_##type*)(setting))
 #endif
 
 static GucRealAssignHook previous_assign_seed;
@@ -35,9 +35,87 @@ void settings_init(void) {
   struct config_generic** settings = all_settings(&count);
   for (int at = 0; at < count; at++) {
     if (strcmp(settings[at]->name, "seed") != 0) continue;
-    previous_assign_seed = AS_REAL(settings[at])->assign_hook;
-    AS_REAL(settings[at])->assign_hook = assign_seed;
+    previous_assign_seed = AS(real, settings[at])->assign_hook;
+    AS(real, settings[at])->assign_hook = assign_seed;
   }
+}
+
+static bool is_public(const struct config_generic* setting) {
+  return setting->context == PGC_USERSET && (setting->flags & GUC_SUPERUSER_ONLY) == 0;
+}
+
+// The roles, the seed, and the modes of the last transaction.
+static bool is_special(const struct config_generic* setting) {
+  return (setting->flags & GUC_NO_RESET_ALL) != 0 && strchr(setting->name, '.') == NULL;
+}
+
+// ALTER ROLE or ALTER DATABASE has given the default.
+static bool has_login_default(const struct config_generic* setting) {
+  return setting->reset_source >= PGC_S_GLOBAL && setting->reset_source <= PGC_S_DATABASE_USER;
+}
+
+static const char* or_empty(const char* text) {
+  return text == NULL ? "" : text;
+}
+
+static const char* built_in_value(struct config_generic* setting) {
+  switch (setting->vartype) {
+    case PGC_BOOL:
+      return AS(bool, setting)->boot_val ? "on" : "off";
+    case PGC_INT:
+      return psprintf("%d", AS(int, setting)->boot_val);
+    case PGC_REAL:
+      return psprintf("%g", AS(real, setting)->boot_val);
+    case PGC_ENUM:
+      return config_enum_lookup_by_value((void*)setting, AS(enum, setting)->boot_val);
+    default:
+      return or_empty(AS(string, setting)->boot_val);
+  }
+}
+
+// ALTER ROLE and ALTER DATABASE change no running session, so they must not change a moved one. The
+// values of the files serve to undo a default that has been added since the login.
+void describe_defaults(StringInfo out) {
+  int count;
+  struct config_generic** settings = all_settings(&count);
+  for (int at = 0; at < count; at++) {
+    const struct config_generic* setting = settings[at];
+    if (setting->reset_source == PGC_S_DEFAULT || setting->reset_source >= PGC_S_CLIENT) continue;
+    if (!is_public(setting) || is_special(setting)) continue;
+    put_text(out, setting->name);
+    pq_sendbyte(out, has_login_default(setting));
+    put_text(out, or_empty(GetConfigOptionResetString(setting->name)));
+  }
+  put_text(out, "");
+}
+
+static void set_default(const char* name, const char* value) {
+  if (GetConfigOption(name, true, true) == NULL ||
+      strcmp(or_empty(GetConfigOptionResetString(name)), value) != 0)
+    SetConfigOption(name, value, PGC_USERSET, PGC_S_DATABASE_USER);
+}
+
+void restore_defaults(StringInfo in) {
+  int count;
+  struct config_generic** settings = all_settings(&count);
+  List* present = NIL;
+  ListCell* cell;
+
+  for (int at = 0; at < count; at++)
+    if (has_login_default(settings[at]) && is_public(settings[at]) && !is_special(settings[at]))
+      present = lappend(present, settings[at]);
+  for (const char* name = get_text(in); name[0] != '\0'; name = get_text(in)) {
+    bool applies = pq_getmsgbyte(in) != 0;
+    const char* value = get_text(in);
+    foreach (cell, present) {
+      if (pg_strcasecmp(((struct config_generic*)lfirst(cell))->name, name) != 0) continue;
+      present = foreach_delete_current(present, cell);
+      applies = true;
+    }
+    if (applies) set_default(name, value);
+  }
+  foreach (cell, present)
+    set_default(((struct config_generic*)lfirst(cell))->name, built_in_value(lfirst(cell)));
 }
 
 #if PG_VERSION_NUM >= 160000
@@ -53,7 +131,8 @@ bool settings_may_have_changed(void) {
   char* now;
   bool changed;
 
-  if (memory == NULL) memory = GetMemoryChunkContext(find_option("spilo.reports", false, false, ERROR));
+  if (memory == NULL)
+    memory = GetMemoryChunkContext(find_option("spilo.reports", false, false, ERROR));
   memory->methods->stats(memory, NULL, NULL, &counters, false);
   head[0] = counters.totalspace - counters.freespace;
   head[1] = GetSessionUserId();
@@ -79,7 +158,7 @@ bool settings_may_have_changed(void) {
 
 // A SECURITY DEFINER function can leave a value that the session's role may neither set nor read.
 static bool login_may_set(const struct config_generic* setting) {
-  if (setting->context == PGC_USERSET && (setting->flags & GUC_SUPERUSER_ONLY) == 0) return true;
+  if (is_public(setting)) return true;
 #if PG_VERSION_NUM >= 150000
   if (setting->srole == GetAuthenticatedUserId()) return true;
 #endif
@@ -88,11 +167,9 @@ static bool login_may_set(const struct config_generic* setting) {
 }
 
 static const char* value_of(struct config_generic* setting) {
-  const char* value;
   // GetConfigOption() would round to six digits.
-  if (setting->vartype == PGC_REAL) return psprintf("%.17g", *AS_REAL(setting)->variable);
-  value = GetConfigOption(setting->name, false, false);
-  return value == NULL ? "" : value;
+  if (setting->vartype == PGC_REAL) return psprintf("%.17g", *AS(real, setting)->variable);
+  return or_empty(GetConfigOption(setting->name, false, false));
 }
 
 const char* describe_settings(StringInfo out) {
@@ -107,10 +184,9 @@ const char* describe_settings(StringInfo out) {
     const char* value = "";
     const bool is_set = setting->source == PGC_S_SESSION;
     // After RESET or SET LOCAL, a custom parameter reads as '' instead of NULL.
-    const bool is_left = setting->source == PGC_S_DEFAULT && setting->flags & GUC_CUSTOM_PLACEHOLDER;
-    if (!is_set && !is_left) continue;
-    // These are the roles, the seed, and the modes of the last transaction.
-    if (setting->flags & GUC_NO_RESET_ALL && strchr(setting->name, '.') == NULL) continue;
+    const bool is_left =
+        setting->source == PGC_S_DEFAULT && setting->flags & GUC_CUSTOM_PLACEHOLDER;
+    if ((!is_set && !is_left) || is_special(setting)) continue;
     if (!login_may_set(setting)) {
       obstacle = "privileged_setting";
       continue;

@@ -72,7 +72,8 @@ static Statement* follow(CachedPlanSource* source, const char* name, bool from_s
   statement->encoding = name == NULL ? pg_get_client_encoding() : GetDatabaseEncoding();
   statement->from_sql = from_sql;
   // The setting has no effect on a text without a backslash.
-  statement->standard_strings = strchr(source->query_string, '\\') == NULL || has_standard_strings();
+  statement->standard_strings =
+      strchr(source->query_string, '\\') == NULL || has_standard_strings();
 
   statement->on_drop.func = on_drop;
   statement->on_drop.arg = statement;

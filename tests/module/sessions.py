@@ -13,7 +13,8 @@ from protocol_client import SYNC, Client, Closed, Message, execute, message, par
 from session_states import Request, expect, outcome  # noqa: E402
 
 PORT = int(sys.argv[1])
-POSITION, LOCKS, SETTINGS, CHANNELS, PARSED, PREPARED, SERVER, OBSTACLE, RESTORED = range(1, 10)
+POSITION, LOCKS, DEFAULTS, SETTINGS, CHANNELS, PARSED, PREPARED = range(1, 8)
+SERVER, OBSTACLE, RESTORED = range(8, 11)
 Parts = dict[tuple[int, int], bytes]
 
 
@@ -129,6 +130,24 @@ def states_move_or_are_named() -> None:
         expect(prepared([sql], user="boss").obstacle(), reason, sql)
 
 
+def defaults_of_the_login_stay() -> None:
+    boss = direct(user="boss")
+    boss.ask("CREATE ROLE early LOGIN; ALTER ROLE early SET app.tenant = 1")
+    boss.ask("ALTER ROLE early SET work_mem = '5MB'")
+    session = prepared(["SET work_mem = '6MB'"], user="early")
+    names = "app.tenant work_mem search_path timezone jit jit_above_cost lock_timeout bytea_output"
+    ask = "; ".join(f"SHOW {name}" for name in names.split())
+    before = session.ask(ask)
+
+    boss.ask("ALTER ROLE early RESET ALL")
+    for name, value in zip(names.split()[1:], "7777 v2 'Asia/Tokyo' false 1.5 9999 escape".split()):
+        expect(boss.ask(f"ALTER ROLE early SET {name} = {value}"), "")
+    for _ in range(2):
+        session.move()
+        expect(session.ask(ask), before)
+    expect(session.ask("RESET ALL; " + ask), before.replace("6MB", "5MB"))
+
+
 def reports_are_few_and_private() -> None:
     client = direct()
     client.send(parse("s", "SELECT enter('a', 'b')") + execute("s") + SYNC)
@@ -212,6 +231,7 @@ def random_sessions_are_equal() -> None:
 
 for check in (
     states_move_or_are_named,
+    defaults_of_the_login_stay,
     reports_are_few_and_private,
     restores_have_no_privilege,
     positions_have_timelines,

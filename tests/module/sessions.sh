@@ -10,7 +10,7 @@ major=$("$PG_BIN/postgres" --version | grep -oE '[0-9]+' | sed -n 1p)
 
 control() { as_user "$PG_BIN/pg_ctl" -s -t 300 -D "$WORK/n1/data" "$@"; }
 start() {
-  control start -l "$WORK/n1/server.log" \
+  control start -l "$WORK/n1.log" \
     -o "-F -p ${PG_PORT[n1]} -k $WORK --shared_preload_libraries=$BIN/spilo-module-$major.so"
 }
 
@@ -25,5 +25,5 @@ need "the roles" sql n1 'CREATE ROLE app LOGIN; CREATE ROLE clerk ROLE app;
 need "the objects" sql n1 "$(<"$here/../router/session_objects.sql")"
 check "reports and restores are right" env PGUSER=app PGPASSWORD=none \
   python3 -B "$here/sessions.py" "${PG_PORT[n1]}" "$2"
-check "no backend has crashed or leaked" eval '! grep -E "terminated by signal|leak" n1/server.log'
+check "no backend has crashed or leaked" eval '! grep -E "terminated by signal|leak" n1.log'
 exit $failed

@@ -3,23 +3,14 @@
 #include <random>
 
 #include "core/base64.hpp"
+#include "proxy/hints.hpp"
 #include "proxy/login.hpp"
 #include "proxy/plan.hpp"
-#include "proxy/snapshot.hpp"
 
 namespace router::proxy {
 namespace {
 
 using namespace std::string_literals;
-
-Findings lexed(std::string_view sql, std::size_t step = SIZE_MAX) {
-  Findings findings;
-  Lexer lexer;
-  for (; sql.size() > step; sql.remove_prefix(step))
-    lexer.feed(sql.substr(0, step), false, findings);
-  lexer.feed(sql, true, findings);
-  return findings;
-}
 
 std::string parse_of(const std::string& name, const std::string& sql) {
   return message('P', zero_ended(name) + zero_ended(sql) + int16(0));
@@ -57,45 +48,6 @@ struct Talk {
   Framer requests;
   std::string unread;
 };
-
-TEST_CASE("proxy: the lexer finds each form of a custom parameter") {
-  for (const char* sql : {"SET app.x = 1",
-                          "set session App . \"X\" to 1",
-                          "SET /* a /* b */ */ LOCAL -- c\n \"app.x\" = 1",
-                          "RESET app.x",
-                          "SELECT pg_catalog.set_config('app.x', 'a', false)",
-                          "SELECT \"set_config\" (E'app.x'::text, 'a', false)",
-                          "SELECT current_setting($q$app.x$q$, true)",
-                          "DO 'BEGIN PERFORM set_config(''app.x'', ''a'', false); END'",
-                          "DO $$BEGIN EXECUTE E'\\nSET app.x = 1'; END$$",
-                          "SELECT ' set /*'; SET app.x = 1"}) {
-    CAPTURE(sql);
-    CHECK(lexed(sql) == Findings{{"app.x"}});
-  }
-  CHECK(lexed("SET local.x = 1").names == Names{"local.x"});
-}
-
-TEST_CASE("proxy: a name that the lexer can't know keeps the session from moving") {
-  for (const auto& sql : {"SELECT set_config('app.' || x, 'a', false)"s,
-                          "SELECT set_config(x, 'a', $1)"s,
-                          "SELECT set_config($1 || 'x', 'a', false)"s,
-                          "SELECT set_config(x, ', true)', false)"s,
-                          "SELECT set_config(x, $$, true)$$, false)"s,
-                          "SELECT set_config(x, E'\\', true)', false)"s,
-                          "SELECT set_config(x, 'a', true AND false)"s,
-                          "SELECT set_config(E'app\\056x', 'a', false)"s,
-                          "SET" + std::string(5000, ' ') + "app.x = 1"}) {
-    CAPTURE(sql);
-    CHECK(lexed(sql).obstacle == Reason::computed_name);
-  }
-  for (const char* sql : {"SELECT set_config(x, f(1, ')'), true)",
-                          "SELECT current_setting(x)",
-                          "INSERT INTO notes VALUES ('It was reset. Try again.')",
-                          "UPDATE games SET seed = 1"})
-    CHECK(lexed(sql) == Findings());
-  for (const char* sql : {"SET seed = 1", "-- a\nset seed to 1", "SELECT setseed(1)"})
-    CHECK(lexed(sql).obstacle == Reason::random_seed);
-}
 
 TEST_CASE_FIXTURE(Talk, "proxy: a pipeline has no safe point before its last answer") {
   client(parse_of("s", "") + sync + bind_of("s") + execute);
@@ -166,48 +118,91 @@ TEST_CASE_FIXTURE(Talk, "proxy: each open request fails once, and so does its tr
   CHECK(answers.to_batch_end == failed);
 }
 
-TEST_CASE_FIXTURE(Talk, "proxy: a Bind names a parameter, also after a skipped Close") {
-  client(parse_of("s", "SELECT set_config($2, $1, false)") + message('C', "Ss\0"s) + sync);
-  server("1EI");
-  client(bind_of("s", {"v.w", "App.x"}));
-  CHECK(conversation.names() == Names{"app.x"});
-  CHECK(!conversation.obstacle());
-  client(bind_of("s", {std::string(2 * buffer_size, 'v'), "app.y"}).substr(0, buffer_size));
-  CHECK(conversation.obstacle() == Reason::computed_name);
+TEST_CASE_FIXTURE(Talk, "proxy: only a batch that has run nothing may get a Sync of the proxy") {
+  client(parse_of("s", "") + message('D', "Ss\0"s) + message('H'));
+  CHECK(conversation.awaited_parse() == "s");
+  server("1t");
+  CHECK(!conversation.lacks_only_sync());
+  server("n");
+  CHECK(conversation.lacks_only_sync());
+  conversation.synced();
+  CHECK(safe());
+
+  client(bind_of("s") + execute + parse_of("t", "") + message('H'));
+  server("2C1");
+  CHECK(!conversation.lacks_only_sync());
+  client(sync + parse_of("u", "") + message('H'));
+  server("IE");
+  CHECK(!conversation.lacks_only_sync());
 }
 
-TEST_CASE_FIXTURE(Talk, "proxy: a doubtful unnamed statement is never used after a move") {
-  client(parse_of("", "a") + sync);
-  server("1I");
-  CHECK(conversation.unnamed_statement() == parse_of("", "a"));
-  client(execute + parse_of("", "b") + sync);
-  server("EI");
-  CHECK(conversation.unnamed_statement().empty());
-  conversation.moved({}, {}, false);
-  CHECK_THROWS_AS(client(bind_of("")), Obstacle);
+// The module's side of a connection.
+struct Reports {
+  enum Part : char { locks = 2, parsed = 6, server = 8, obstacle = 9 };
+
+  static std::string entry(Part part, std::size_t number, const std::string& value) {
+    return static_cast<char>(part) + int32(0) + int32(number) + int32(value.size()) + value;
+  }
+  void send(const std::string& entries) {
+    auto bytes = message('~', int32(count++) + entries) + message('Z', "I");
+    Framer framer;
+    std::string unread;
+    for (std::size_t at = 0; at < bytes.size(); at += 9000)
+      consume(framer, unread += bytes.substr(at, 9000), buffer_size, [&](const Piece& piece) {
+        CHECK(state.take(piece) == (piece.type == '~'));
+        return true;
+      });
+  }
+  void complete_parse(std::optional<std::string_view> name) { state.take(Piece{'1', {}, {}}, name); }
+
+  SessionState state;
+  std::size_t count = 0;
+};
+
+TEST_CASE_FIXTURE(Reports, "proxy: a session's state is that of the reports") {
+  CHECK(state.obstacle() == Reason::no_module);
+  send(entry(server, 0, "\xf0\1") + entry(locks, 0, "lock"));
+  CHECK(state.server_start() == "f001");
+  CHECK((!state.obstacle() && state.has_locks() && !state.listens()));
+
+  const std::string text(3 * buffer_size, 'x');
+  for (const char* name : {"a", "closed", ""}) complete_parse(name);
+  send(entry(parsed, 1, text + '\0') + entry(parsed, 3, "u\0"s) + entry(locks, 0, ""));
+  CHECK(state.text_of_statement("a") == text);
+  CHECK(state.text_of_statement("") == "u");
+  CHECK((!state.text_of_statement("closed") && !state.goes_first()));
+
+  send(entry(parsed, 1, "") + entry(obstacle, 0, "held_cursor\0\0"s));
+  CHECK(state.obstacle() == Reason::held_cursor);
+  CHECK(state.restore_request() ==
+        parse_of("", "--spilo restore 1 " + hex(entry(parsed, 3, "\0u\0"s))) + message('S'));
+  send(entry(obstacle, 0, "of_a_later_release\0\0"s));
+  CHECK(state.obstacle());
+  send(entry(obstacle, 0, ""));
+  CHECK(!state.obstacle());
+
+  complete_parse(std::nullopt);
+  CHECK(state.obstacle() == Reason::statement);
+  ++count;
+  CHECK_THROWS_AS(send(""), Refusal);
 }
 
-TEST_CASE("proxy: a script refuses the answers to another request") {
-  Script script;
-  script.run("SELECT");
-  script.sync();
-  for (const auto& bytes : {message('1'), message('2'), message('C', "\0"s)})
-    script.answer(*Framer().peek(bytes));
-  CHECK_THROWS_AS(script.answer(*Framer().peek(message('Z', "I"))), Refusal);
-}
-
-TEST_CASE("proxy: a script does not keep rows without limit") {
-  const auto row = message('D', int16(1) + int32(1 << 20) + std::string(1 << 20, 'x'));
-  Script script;
-  script.run("SELECT");
-  script.sync();
-  for (const char type : {'1', '2'}) script.answer(*Framer().peek(message(type)));
-  for (int count = 0; count < 50; ++count) script.answer(*Framer().peek(row));
-  for (const auto& bytes : {message('C', "\0"s), message('3'), message('Z', "I")})
-    script.answer(*Framer().peek(bytes));
-  CHECK(script.complete());
-  CHECK(script.batch(0).too_large);
-  CHECK(script.batch(0).tables.at(0).size() < 20);
+TEST_CASE_FIXTURE(Reports, "proxy: a held request may begin a transaction unless it is known") {
+  complete_parse("b");
+  complete_parse("s");
+  send(entry(parsed, 1, "/**/Start transaction\0"s) + entry(parsed, 2, "TABLE started\0"s));
+  const auto query = [](const std::string& sql) { return message('Q', zero_ended(sql)); };
+  for (const auto& input : {query("SELECT 1;BEGIN"),
+                            bind_of("s") + bind_of("b"),
+                            bind_of("unknown"),
+                            parse_of("", "begin") + bind_of(""),
+                            query(std::string(buffer_size, ' ') + "BEGIN").substr(0, buffer_size),
+                            bind_of("s") + query("BEGIN").substr(0, 7)})
+    CHECK(may_begin_transaction(input, state));
+  for (const auto& input : {query("TABLE begin_dates") + query("BEGIN"),
+                            bind_of("s") + message('S') + bind_of("b"),
+                            parse_of("", "SELECT") + bind_of("")})
+    CHECK(!may_begin_transaction(input, state));
 }
 
 std::string startup_of(const std::string& user) {
@@ -281,15 +276,7 @@ struct Fuzzer {
   std::size_t below(std::size_t limit) { return chance() % limit; }
 
   std::string sql() {
-    const std::string words[] = {"set ",  "set_config(", "current_setting(",
-                                 "a.b",   "'",           "''",
-                                 "\"",    "$1",          "$$",
-                                 "$",     ",",           "(",
-                                 ")",     "true",        "/*",
-                                 "*/",    "--",          "\n",
-                                 "\\",    "E",           "::",
-                                 "local", "seed",        "lastval",
-                                 ".",     " ",           "\xff"};
+    const std::string words[] = {"begin", "lastval", "'", ";", " ", "\xff"};
     std::string text;
     for (auto count = below(30); count > 0; --count)
       text += below(40) == 0 ? std::string(below(9000), " x"[below(2)])
@@ -304,7 +291,7 @@ struct Fuzzer {
       const std::string choices[] = {parse_of(name, sql()),
                                      bind_of(name, {sql(), "a.c"}),
                                      message('Q', zero_ended(sql())),
-                                     message("SHEcfdFCDZT123tnKRp"[below(19)], "S" + name + '\0'),
+                                     message("SHEcfdFCDZT123tnKRp~"[below(20)], "S" + name + '\0'),
                                      message('R', int32(below(13)) + "r=a,s=YQ==,i=1\0\0"s),
                                      message('p', "SCRAM-SHA-256\0"s + int32(6) + "n,,r=a")};
       bytes += choices[below(std::size(choices))];
@@ -344,14 +331,6 @@ struct Fuzzer {
   std::mt19937_64 chance{seed};
 };
 
-TEST_CASE_FIXTURE(Fuzzer, "proxy: the lexer's findings do not depend on the pieces") {
-  for (std::size_t round = 0; round < rounds; ++round) {
-    const auto text = sql();
-    CAPTURE(round);
-    REQUIRE(lexed(text, 1 + below(5000)) == lexed(text));
-  }
-}
-
 TEST_CASE_FIXTURE(Fuzzer, "proxy: any bytes are relayed unchanged, or refused") {
   for (std::size_t round = 0; round < rounds; ++round) {
     CAPTURE(round);
@@ -359,14 +338,15 @@ TEST_CASE_FIXTURE(Fuzzer, "proxy: any bytes are relayed unchanged, or refused") 
     REQUIRE(in_parts(whole, [](const Piece&) {}) == whole);
 
     Conversation conversation;
+    SessionState state;
     REQUIRE(bytes.starts_with(in_parts(bytes, [&](const Piece& piece) {
-      if (conversation.must_wait(piece)) conversation.follows_insert(piece);
+      if (conversation.must_wait(piece)) follows_insert(piece, state);
+      if (piece.first) may_begin_transaction(piece.raw, state);
       conversation.from_client(piece);
     })));
-    in_parts(bytes, [&](const Piece& piece) { conversation.from_server(piece); });
-
-    Capture capture(conversation, "app", {}, true);
-    in_parts(bytes, [&](const Piece& piece) { capture.script().answer(piece); });
+    in_parts(bytes, [&](const Piece& piece) {
+      if (!state.take(piece, conversation.awaited_parse())) conversation.from_server(piece);
+    });
 
     Identity identity{.password = "x"};
     ClientLogin checker(identity, Method::scram, "x");

@@ -17,6 +17,7 @@ constexpr std::size_t most_names = 100'000, longest_statement_name = 4 * longest
 enum class Part : char {
   position = 1,
   locks,
+  defaults,
   settings,
   channels,
   parsed,
