@@ -40,8 +40,9 @@ static const struct {
 static const char* const known_stateless =
     "plpgsql adminpack amcheck autoinc dblink file_fdw insert_username lo moddatetime pageinspect "
     "pg_buffercache pg_cron pg_freespacemap pg_prewarm pg_stat_statements pg_surgery pg_trgm "
-    "pg_visibility pg_walinspect pgcrypto pgrowlocks pgstattuple postgis postgres_fdw refint "
-    "tablefunc tcn uuid-ossp";
+    "pg_visibility pg_walinspect pgaudit pgcrypto pgrowlocks pgstattuple postgis postgres_fdw "
+    "refint "
+    "sslinfo tablefunc tcn uuid-ossp";
 
 static char* further_stateless;
 static char effects[FirstNormalObjectId];

@@ -199,7 +199,9 @@ def restores_have_no_privilege() -> None:
 def positions_have_timelines() -> None:
     def outcome_at(major: int, timeline: int, position: int) -> bytes:
         session = Session("2")
-        session.ask(restore_request({(POSITION, 0): struct.pack("!iiq", major, timeline, position)}))
+        session.ask(
+            restore_request({(POSITION, 0): struct.pack("!iiq", major, timeline, position)})
+        )
         return session.parts[RESTORED, 0]
 
     major, timeline, now = struct.unpack("!iiq", Session("2").parts[POSITION, 0])

@@ -153,7 +153,9 @@ struct Reports {
         return true;
       });
   }
-  void complete_parse(std::optional<std::string_view> name) { state.take(Piece{'1', {}, {}}, name); }
+  void complete_parse(std::optional<std::string_view> name) {
+    state.take(Piece{'1', {}, {}}, name);
+  }
 
   SessionState state;
   std::size_t count = 0;

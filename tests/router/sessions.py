@@ -242,7 +242,9 @@ def cancelled_begins(count: int) -> None:
     do("create_session_objects")
     begin, insert = query("BEGIN"), query("INSERT INTO games VALUES (1)")
     prepared_begin = execute("begin") + SYNC
-    clients = [prepared([parse("begin", "/**/start transaction"), parse("s", "SELECT")]) for _ in range(5)]
+    clients = [
+        prepared([parse("begin", "/**/start transaction"), parse("s", "SELECT")]) for _ in range(5)
+    ]
     simple, extended, late, unfinished, plain = clients
     do("begin_hold 60000")
     requests = [begin + insert, prepared_begin + insert, begin, execute("begin")]
