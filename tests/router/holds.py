@@ -21,6 +21,16 @@ def stalled_work() -> None:
     expect(outer.ask(START) == old, False, "the next transaction is held")
     do("await_switchover")
 
+    # A pool gives the next transaction to another connection.
+    outer.ask("BEGIN")
+    old = outer.ask(START)
+    do("start_switchover --no-terminate")
+    expect((inner.ask(START), outer.ask("COMMIT")), (old, ""))
+    if listener.ask("BEGIN; " + START) == old:
+        expect(outer.ask(START), old)
+    expect(listener.ask("COMMIT"), "")
+    do("await_switchover")
+
     stop, turns = threading.Event(), threading.Semaphore(0)
 
     def take_turns(client: Client) -> None:

@@ -71,6 +71,11 @@ struct Hub {
 
   std::map<Service, Seats> clients;
   std::map<std::tuple<Service, std::string, std::string>, Seats> pools;  // by role and database
+  // The ends of transactions that have waited for their client.
+  struct {
+    int unclaimed = 0;  // no request has followed them yet
+    Time last{};
+  } stall_ends;
   Seats restores;
   bool request_awaits_restore = false;
   Seats examinations;       // of a survey

@@ -149,8 +149,10 @@ class Proxy::Loop {
   void publish() {
     Progress progress{.resumed = hub_.plan.resuming, .role_question = hub_.role_question};
     for (const auto& [endpoint, server] : hub_.plan.servers) {
+      // While requests can pass, a transaction can begin at any moment.
       if (server.hold != 0)
-        progress.drains[endpoint] = {.hold = server.hold, .settled = server.leeway.settled};
+        progress.drains[endpoint] = {
+            .hold = server.hold, .settled = server.leeway.settled, .busy = server.leeway.stalled};
       if (server.survey != 0) progress.surveys[endpoint].number = server.survey;
     }
     auto counts = hub_.counts;

@@ -118,14 +118,15 @@ bool Relay::holds(const Piece& piece) {
   return false;
 }
 
-bool Relay::may_pass() const {
+bool Relay::may_pass() {
   return order_ == Order::drain &&
          passage_.admits(hub_, hub_.plan.server(backend_.endpoint), process());
 }
 
 void Relay::note_passage() {
   using State = Passage::State;
-  passage_.follow(conversation_.unanswered()      ? State::runs_request
+  passage_.follow(hub_,
+                  conversation_.unanswered()      ? State::runs_request
                   : conversation_.at_safe_point() ? State::idle
                                                   : State::awaits_client);
   if (order_ == Order::drain) hub_.review_soon();

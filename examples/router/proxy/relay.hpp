@@ -42,7 +42,7 @@ class Relay final : public Task {
   void step();
   void forward_requests();
   bool holds(const Piece& piece);
-  bool may_pass() const;
+  bool may_pass();
   void note_passage();
   void discard_requests();
   void check_after_cancelled_begin(const Piece& piece);
