@@ -123,7 +123,8 @@ bool Dial::has_room() {
     backend.state.take(piece);
     if (piece.type == 'S') login->answer(piece);
     if (piece.type == 'D' && piece.first)
-      count_->left = std::atol(std::string(Reader(piece.body.substr(2)).value().value_or("")).c_str());
+      count_->left =
+          std::atol(std::string(Reader(piece.body.substr(2)).value().value_or("")).c_str());
     count_->complete = piece.type == 'Z';
     return true;
   });
