@@ -149,7 +149,8 @@ struct Reports {
     std::string unread;
     for (std::size_t at = 0; at < bytes.size(); at += 9000)
       consume(framer, unread += bytes.substr(at, 9000), buffer_size, [&](const Piece& piece) {
-        CHECK(state.take(piece) == (piece.type == '~'));
+        const bool is_report = state.take(piece);
+        CHECK(is_report == (piece.type == '~'));
         return true;
       });
   }
