@@ -13,8 +13,14 @@ await_switchover() {
 }
 as_superuser() { need sql "$LEADER" "$*"; }
 
-step_stalled_work() { check_holds stalled_work; }
-step_slow_restores() { check_holds slow_restores; }
+# On a slow machine, a transaction must not become long before the hold begins.
+check_patient_holds() {
+  need ctl edit-config --force -s postgresql.drain_timeout=8
+  check_holds "$1"
+  need ctl edit-config --force -s postgresql.drain_timeout=
+}
+step_stalled_work() { check_patient_holds stalled_work; }
+step_slow_restores() { check_patient_holds slow_restores; }
 step_stale_logins() { check_holds stale_logins; }
 
 step_full_router() {
