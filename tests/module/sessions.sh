@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# sessions.sh BIN STEPS: starts a server with the module on its second timeline, and runs sessions.py.
+# sessions.sh BIN STEPS: starts a server with the module on its second timeline, for sessions.py.
 # STEPS is the length of the random sessions, and the variable SEED chooses other ones.
 set -uo pipefail
 BIN=$1 STORE=sqlite SCENARIO=sessions
@@ -16,7 +16,8 @@ start() {
 
 cluster_create n1
 cd "$WORK" || exit 1
-need "initdb" as_user "$PG_BIN/initdb" -N -A trust -U postgres -E UTF8 --locale=C -D n1/data >/dev/null
+need "initdb" as_user "$PG_BIN/initdb" -N -A trust -U postgres -E UTF8 --locale=C \
+  -D n1/data >/dev/null
 as_user touch n1/data/standby.signal
 need "the server starts" start
 need "the server is promoted" control promote

@@ -5,7 +5,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from protocol_client import Client, query
-from sessions import connect, do, expect, outcome, prepared, soon
+from session_states import expect, outcome
+from sessions import connect, do, prepared, soon
 
 START = "SELECT pg_postmaster_start_time()"
 

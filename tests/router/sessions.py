@@ -10,7 +10,7 @@ import threading
 import time
 from typing import Callable
 
-from protocol_client import FLUSH, SYNC, Client, Closed, execute, field, message, parse, query
+from protocol_client import FLUSH, SYNC, Client, execute, field, message, parse, query
 from session_states import CLOSED, LOST, MOVED, MOVED_AS_SUPERUSER, Request
 from session_states import compare_random_sessions, expect, outcome
 

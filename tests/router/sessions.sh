@@ -3,7 +3,8 @@
 check_sessions() { # check_sessions PART: runs each line `do COMMAND`, and answers with its output
   local line last="" requests answers
   rm -f "$WORK"/{requests,answers} && need mkfifo "$WORK"/{requests,answers}
-  STRICT=$STRICT python3 -B "$here/${CLIENTS:-sessions.py}" "$1" "$COUNT" >"$WORK/requests" <"$WORK/answers" &
+  STRICT=$STRICT python3 -B "$here/${CLIENTS:-sessions.py}" "$1" "$COUNT" \
+    >"$WORK/requests" <"$WORK/answers" &
   HELPERS+=($!)
   disown $!
   exec {requests}<"$WORK/requests" {answers}>"$WORK/answers"
