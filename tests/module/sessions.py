@@ -157,8 +157,9 @@ def reports_are_few_and_private() -> None:
 
     session = prepared(["SELECT set_config('a.b', 'local', true)", parse("s", "TABLE games")])
     before = session.reports
-    for request in "SELECT 1", execute("s"), "BEGIN; SET a.b = 'undone'", "ROLLBACK":
-        session.ask(request)
+    session.ask(execute("s"))
+    for sql in "SELECT 1", "BEGIN; SET a.b = 'undone'", "ROLLBACK":
+        session.ask(sql)
     session.ask("SELECT set_config('a.b', 'local', true)")
     expect(session.reports, before, "an unchanged state")
     session.ask("SELECT traps.define('dynamic_library_path', '/secret')")
@@ -190,8 +191,8 @@ def restores_have_no_privilege() -> None:
         value = bytearray(holder.parts[key])
         value[chance.randrange(len(value))] = chance.choice([0, 1, 23, 255])
         session = Session()
-        for request in restore_request(holder.parts | {key: bytes(value)}), "EXECUTE s; EXECUTE p":
-            session.ask(request)
+        session.ask(restore_request(holder.parts | {key: bytes(value)}))
+        session.ask("EXECUTE s; EXECUTE p")
         session.close()
     expect(holder.ask("SELECT 1"), "1")
 
