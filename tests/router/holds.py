@@ -56,7 +56,7 @@ def stalled_work() -> None:
 
 
 def slow_restores() -> None:
-    """Sessions whose logins take seconds lose their places neither to a router nor to new clients."""
+    """Sessions with slow logins lose their places neither to a router nor to new clients."""
 
     def slow(request: str) -> Client:
         return prepared([request], options="-c post_auth_delay=1")
