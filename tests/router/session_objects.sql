@@ -40,8 +40,11 @@ CREATE FUNCTION traps.await_cancel() RETURNS void LANGUAGE plpgsql
   AS $$ BEGIN RAISE WARNING 'ready'; PERFORM pg_sleep(600); END $$;
 
 -- A language that the module does not know.
-DROP LANGUAGE IF EXISTS plother;
-CREATE TRUSTED LANGUAGE plother HANDLER plpgsql_call_handler INLINE plpgsql_inline_handler;
+CREATE FUNCTION traps.handler() RETURNS language_handler LANGUAGE c
+  AS '$libdir/plpgsql', 'plpgsql_call_handler';
+CREATE FUNCTION traps.inline(internal) RETURNS void LANGUAGE c
+  AS '$libdir/plpgsql', 'plpgsql_inline_handler';
+CREATE TRUSTED LANGUAGE plother HANDLER traps.handler INLINE traps.inline;
 CREATE FUNCTION traps.other() RETURNS int LANGUAGE plother AS 'BEGIN RETURN 1; END';
 CREATE FUNCTION traps.other_definer() RETURNS int LANGUAGE plother SECURITY DEFINER
   AS 'BEGIN RETURN 1; END';
