@@ -69,7 +69,7 @@ make_package() {
   local name major owner compilers=() as_user=()
   for name in "${build_packages[@]}"; do [ "$name" = server ] || compilers+=("$name"); done
   install_packages "${compilers[@]}"
-  for major in ${majors[*]:-$(major_of_release)}; do install_server_headers "$major"; done
+  for major in "${majors[@]:-$(major_of_release)}"; do install_server_headers "$major"; done
   # Under sudo, build as the user who called sudo. Otherwise the files would belong to root, and the user's next build would fail.
   owner=$(stat -c %U "$top")
   [ "$(id -u)" != 0 ] || [ "$owner" != "${SUDO_USER:-root}" ] || [ "$owner" = root ] || as_user=(sudo -u "$owner")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # headers.sh MAJOR…: unpacks the server headers of these versions of PostgreSQL below
-# /var/cache/spilo, where CMake finds them. Debian's package with the headers would also install LLVM.
+# /var/cache/spilo, where CMake finds them. Debian's package would also install LLVM.
 # Needs Debian or Ubuntu, and root or sudo.
 set -euo pipefail
 [[ $* =~ ^[0-9]+( [0-9]+)*$ ]] || { sed -n '2,/^set /s/^# //p' "$0" >&2; exit 2; }

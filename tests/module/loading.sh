@@ -7,7 +7,7 @@ source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
 major=$("$PG_BIN/postgres" --version | grep -oE '[0-9]+' | sed -n 1p)
 name=spilo-module-$major.so
-[ ! -e "/usr/libexec/spilo/$name" ] && [ ! -e "/usr/local/libexec/spilo/$name" ] ||
+[[ ! -e /usr/libexec/spilo/$name && ! -e /usr/local/libexec/spilo/$name ]] ||
   skip "the agent would find the module that is installed on this machine"
 
 ctl() { as_user "$BIN/spiloctl" -c "$WORK/n1.yml" "$@" </dev/null; }
@@ -158,13 +158,13 @@ step_upgrade_check() {
   local to=18 said
   [[ -x ${PG_BIN/$major/$to}/postgres && -e $built/spilo-module-$to.so ]] ||
     skip "PostgreSQL $to or its module is missing"
-  said=$(ctl upgrade --to $to --check 2>&1)
+  said=$(ctl upgrade --to "$to" --check 2>&1)
   check "the check fails without the new version's module" test $? != 0
   check "and names the file" grep -F "spilo-module-$to.so is not beside" <<<"$said"
   cp "$built/spilo-module-$to.so" "$BIN"
-  need "the upgrade works with it" ctl upgrade --to $to --force
+  need "the upgrade works with it" ctl upgrade --to "$to" --force
   check "the new server has the module" soon has_module
-  check "it has the new version" gives $to "SELECT current_setting('server_version_num')::int / 10000"
+  check "it has the new version" grep -x "$to" "$data/PG_VERSION"
 }
 
 # The packages are unpacked into a copy of the server, so that other tests do not find them.

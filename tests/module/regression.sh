@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# regression.sh BIN [--valgrind]: PostgreSQL's own regression tests, on a primary that has the server
+# regression.sh BIN [--valgrind]: PostgreSQL's own regression tests, on a primary with the server
 # module and a synchronous standby. Each session reports its state, as for a router.
 # The tests come from Debian's source package of the server.
 # With --valgrind, each memory error whose stack has a function of the module fails the test.

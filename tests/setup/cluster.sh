@@ -11,7 +11,8 @@ new_machine() {
 }
 add_package() {
   local unit
-  cp "$bin"/{spilod,spiloctl,spilo-{guard,module-*.so,backup,router,setup}} ${other_etcd:+"$other_etcd"} "machine$1/usr/bin"
+  cp "$bin"/{spilod,spiloctl,spilo-{guard,backup,router,setup}} ${other_etcd:+"$other_etcd"} "machine$1/usr/bin"
+  find "$bin" -name 'spilo-module-*.so' -exec cp -t "machine$1/usr/bin" {} + # 05f38def has none
   for unit in "$top"/examples/*/*@.service; do
     sed 's|@bindir@|/usr/bin|' "$unit" >"machine$1/usr/lib/systemd/system/${unit##*/}"
   done

@@ -25,7 +25,8 @@ step_released() {
   ctl pause --wait
   # The writer's router goes last: the writer takes a return to an earlier host for a split brain.
   for n in 3 2 1; do
-    for program in spilod spiloctl spilo-{guard,backup,router,setup}; do
+    for program in spilod spiloctl spilo-{guard,backup,router,setup} "$new"/spilo-module-*.so; do
+      program=${program##*/}
       on $n sh -c "cat >/usr/bin/$program.new && chmod 755 /usr/bin/$program.new" <"$new/$program"
       on $n mv "/usr/bin/$program"{.new,}
     done
@@ -35,6 +36,8 @@ step_released() {
     on $n systemctl restart spilo-router@n$n
   done
   ctl resume --wait
+  healthy
+  ctl restart --rolling --pending --force # loads the server module
   healthy
   no_row_is_lost # on the address that the release has printed
 

@@ -128,9 +128,6 @@ struct PgController::Impl {
                            std::vector<std::string> more = {},
                            bool only_replay = false);
   Async<void> wait_for_old_server(TimePoint deadline);
-  // This file exists from the start of a crashed standby until that standby has replayed all its WAL.
-  // The file is empty, so that a full disk does not prevent the start.
-  std::string crash_note_path() const { return options.data_dir + "/pg_wal/spilo.crashed"; }
   Async<void> prepare_start(bool as_primary, std::optional<Following> wanted, TimePoint deadline);
   // Starts the server with the configuration of its last start, because it has refused the current
   // one.

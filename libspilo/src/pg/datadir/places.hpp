@@ -47,6 +47,9 @@ class Places {
   // This file exists while new_dir() belongs to the agent, which can then delete new_dir(). Without
   // the file, new_dir() might be a user's. The text of the file is the state of the copy.
   const std::string& copying_marker() const noexcept { return copying_marker_; }
+  // This file exists from the start of a crashed standby until that standby has replayed all its WAL.
+  // The file is empty, so that a full disk does not prevent the start.
+  std::string crash_note() const { return data_dir_ + "/pg_wal/spilo.crashed"; }
   // The node's TLS files, while its data are replaced.
   const std::string& tls_copy() const noexcept { return tls_copy_; }
   const std::string& passfile() const noexcept { return passfile_; }

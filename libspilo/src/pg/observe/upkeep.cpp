@@ -75,8 +75,8 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
 
   const bool primary = view.role == NodeView::Role::primary;
   // PostgreSQL streams or ends its recovery only after it has replayed the WAL that it had at its start.
-  if (!task_running && (view.streaming || primary) && exists(crash_note_path()))
-    ::unlink(crash_note_path().c_str());
+  if (!task_running && (view.streaming || primary) && exists(places.crash_note()))
+    ::unlink(places.crash_note().c_str());
   if ((primary || !task_running) && !background.closed() && sync_commits.needs_look(primary)) {
     const Duration limit = primary ? checkpoint_limit : Duration(1s);
     background.spawn(sync_commits.look(clock.now() + limit), "whether commits wait");

@@ -132,7 +132,7 @@ void PgController::Impl::add_state_of_files(RejoinFacts& facts,
   const auto& seen = observer.last();
   facts.was_member = seen && !seen->remembered.origin.empty();
   facts.is_backup = exists(options.data_dir + "/backup_label");
-  facts.crashed_earlier = exists(crash_note_path());
+  facts.crashed_earlier = exists(places.crash_note());
   facts.lacks_wal =
       facts.is_backup && !control.was_in_recovery() && !has_wal(options.data_dir, control.redo);
 

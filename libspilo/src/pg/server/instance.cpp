@@ -84,7 +84,7 @@ Async<void> PgController::Impl::prepare_start(bool as_primary,
   // got further. So note the crash.
   const auto control = read_control_file(options.data_dir);
   if (control.has_value() && control->was_in_recovery() && !control->clean())
-    signals.emplace_back().path = crash_note_path();
+    signals.emplace_back().path = places.crash_note();
   const auto signalled = co_await writer.write(std::move(signals), deadline);
   if (signalled.has_error()) co_return signalled.error();
   // If this start was cancelled, the node might no longer have the right to run the server. Check
