@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# loading.sh BIN STEP…: the agent loads the server module, and the user's libraries stay the user's.
+# loading.sh BIN STEP…: the agent loads the server module, and keeps the libraries of the user.
 set -uo pipefail
 built=$1 STORE=sqlite TTL=30 RETRY_TIMEOUT=10 PRIMARY_START_TIMEOUT=300
 here=$(cd "$(dirname "$0")" && pwd)
