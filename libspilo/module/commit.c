@@ -84,6 +84,11 @@ static void finish_commit(XLogRecPtr end) {
     cancelled_request = GetCurrentStatementStartTimestamp();
 }
 
+void defer_cancel(void) {
+  if (QueryCancelPending) cancelled_request = GetCurrentStatementStartTimestamp();
+  QueryCancelPending = false;
+}
+
 // Cancels the next statement of a request whose commit has outlasted a cancel request.
 static void begin_statement(void) {
   if (cancelled_request == 0) return;

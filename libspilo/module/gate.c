@@ -81,16 +81,17 @@ static bool await_lease(Interrupts interrupts) {
 }
 
 // Returns a field of an error or a notice. Empty: the message lacks it.
-static const char* field_of(const char* body, char name) {
-  for (; *body != '\0'; body += strlen(body) + 1)
+static const char* field_of(const char* body, size_t length, char name) {
+  // PostgreSQL 13 still speaks protocol 2, whose messages have no final empty field.
+  for (const char* end = body + length; body < end && *body != '\0'; body += strlen(body) + 1)
     if (*body == name) return body + 1;
   return "";
 }
 
 // Class 57 has the cancellations, and the warnings about the end of the server.
-static bool tells_of_data(const char* error) {
-  const char* severity = field_of(error, 'V');
-  return strncmp(field_of(error, 'C'), "57", 2) != 0 && strcmp(severity, "FATAL") != 0 &&
+static bool tells_of_data(const char* error, size_t length) {
+  const char* severity = field_of(error, length, 'V');
+  return strncmp(field_of(error, length, 'C'), "57", 2) != 0 && strcmp(severity, "FATAL") != 0 &&
          strcmp(severity, "PANIC") != 0;
 }
 
@@ -112,10 +113,12 @@ static bool admits_error(void) {
   return false;
 }
 
-static bool admits_completion(void) {
-  // After the commit, an error would tell the client that its statement had no effect.
-  const bool committed = !IsTransactionState();
+static bool admits_completion(const char* tag) {
+  // After the commit, an error would tell the client that its statement had no effect. After COMMIT
+  // AND CHAIN the next transaction has begun already.
+  const bool committed = !IsTransactionState() || strcmp(tag, "COMMIT") == 0;
   if (!await_lease(committed ? IGNORE_CANCEL : THROW)) return false;
+  if (committed) defer_cancel();
   const bool commit_waits = XactLastRecEnd != InvalidXLogRecPtr && GetTopTransactionIdIfAny() != 0;
   return commit_waits || await_rows_of_write();
 }
@@ -136,12 +139,12 @@ static bool admits(char type, const char* body, size_t length) {
     case 'V':  // FunctionCallResponse
       return !is_gated() || await_lease(THROW);
     case 'C':  // CommandComplete
-      return !is_gated() || admits_completion();
+      return !is_gated() || admits_completion(body);
     case 'E':  // ErrorResponse. Outside a transaction it tells nothing about the data.
-      return !is_gated() || !IsTransactionState() || !tells_of_data(body) || admits_error();
+      return !is_gated() || !IsTransactionState() || !tells_of_data(body, length) || admits_error();
     case 'N':  // NoticeResponse. PostgreSQL's own notices can come while it holds locks.
       return !is_gated() || InterruptHoldoffCount > 0 || CritSectionCount > 0 ||
-             !tells_of_data(body) || await_lease(RETURN);
+             !tells_of_data(body, length) || await_lease(RETURN);
     default:
       return true;
   }
@@ -150,7 +153,7 @@ static bool admits(char type, const char* body, size_t length) {
 bool gate_admits(char type, const char* body, size_t length) {
   if (discarded) return false;
   if (type == 'C' || type == 'E' || type == 'Z') runs = false;
-  if (type == 'Z' && body[0] != 'T') writes = false;
+  if (type == 'Z' && (length == 0 || body[0] != 'T')) writes = false;
   if (admits(type, body, length)) return true;
   // A ReadyForQuery without the answer could pass for a success. PostgreSQL closes the connection
   // in the same way when it terminates the wait of a commit.
@@ -166,10 +169,11 @@ static void begin_statement(bool can_write) {
   if (is_gated() && InterruptHoldoffCount == 0) await_lease(THROW);
 }
 
-// A simple query commits before its CommandComplete. This is the last moment for a cancel request.
+// A simple query commits before its CommandComplete. This is the last moment for a cancel request,
+// but not after a write: postgres_fdw has committed that already.
 static void on_transaction(XactEvent event, void* unused) {
-  if (event == XACT_EVENT_PRE_COMMIT && runs && GetTopTransactionIdIfAny() == InvalidTransactionId)
-    begin_statement(false);
+  if (event != XACT_EVENT_PRE_COMMIT || !runs || writes) return;
+  if (GetTopTransactionIdIfAny() == InvalidTransactionId) begin_statement(false);
 }
 
 static void on_start(QueryDesc* query, int flags) {
@@ -178,7 +182,10 @@ static void on_start(QueryDesc* query, int flags) {
 }
 
 static void on_utility(UTILITY_PARAMETERS) {
-  if (!IsA(plan->utilityStmt, TransactionStmt) && is_gated())
+  // The error of a repeated COMMIT PREPARED tells a transaction manager that it has committed.
+  if (IsA(plan->utilityStmt, TransactionStmt))
+    writes = writes || ((const TransactionStmt*)plan->utilityStmt)->gid != NULL;
+  else if (is_gated())
     begin_statement(GetCommandLogLevel(plan->utilityStmt) <= LOGSTMT_MOD);
   (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
 }

@@ -15,6 +15,7 @@
 #include "replication/walsender_private.h"
 #include "storage/ipc.h"
 #include "storage/lwlock.h"
+#include "storage/pmsignal.h"
 #include "storage/shmem.h"
 #include "storage/spin.h"
 #include "tcop/utility.h"
@@ -84,7 +85,8 @@ bool commits_are_confirmed(void) {
   // A recovery makes each commit in the WAL visible.
   if (lease->unconfirmed == InvalidXLogRecPtr) note_unconfirmed_wal();
   pg_read_barrier();
-  if (pg_atomic_read_u32(&lease->ending_commits) > 0) return false;
+  // The end of the postmaster ends the wait of each commit, without a signal.
+  if (pg_atomic_read_u32(&lease->ending_commits) > 0 || !PostmasterIsAlive()) return false;
   pg_read_barrier();
   return lease->unconfirmed <= end_of_confirmed_wal();
 }

@@ -38,6 +38,8 @@ extern int send_message(char type, const char* body, size_t length);
 // Waits as a commit does until the standbys have the WAL up to `end`. Returns false if the process
 // was terminated meanwhile.
 extern bool await_standbys(XLogRecPtr end);
+// Leaves a pending cancel request to the next statement of this request, if there is one.
+extern void defer_cancel(void);
 
 // ---- lease.c
 // How long a confirmation of the standbys lets this server answer, in nanoseconds. A successor

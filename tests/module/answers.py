@@ -2,6 +2,7 @@
 
 The servers run without an agent. PG_BIN names PostgreSQL's programs; ONLY selects tests by name.
 """
+import contextlib
 import os
 import pwd
 import shutil
@@ -59,6 +60,11 @@ class Server:
         module = f"--shared_preload_libraries={WORK}/module.so"
         run("pg_ctl", "-D", self.data, "-l", f"{self.data}.log", "-o", module, "start")
         self.own = self.client(options="-c spilo.internal=on -c synchronous_commit=local")
+
+    def starts(self):
+        with contextlib.suppress(subprocess.CalledProcessError):
+            self.start()
+            return True
 
     def stop(self):
         run("pg_ctl", "-D", self.data, "-m", "immediate", "stop")
@@ -159,6 +165,17 @@ def test_cancel_leaves_commit_waiting():
     primary.own.ask("ROLLBACK PREPARED 'a'")
 
 
+def test_cancel_is_no_error_of_committed_transaction():
+    for commit in "COMMIT", "COMMIT AND CHAIN":
+        request = Request("BEGIN; INSERT INTO t VALUES (NULL)", options="-c synchronous_commit=off")
+        assert request.client.results() == []
+        with Stall():
+            lease_expires().terminate()
+            request.client.send(query(commit))
+            request.waits_for("Extension").cancel()
+        expect(request, "C")
+
+
 def test_timeout_ends_committing_loop():
     loop = "DO 'BEGIN LOOP INSERT INTO t VALUES (NULL); COMMIT; END LOOP; END'"
     for _ in range(10):
@@ -216,6 +233,24 @@ def test_termination_discards_answer():
         expect(request, before + " closed 57P01", before + " closed none")
 
 
+def test_cancel_is_no_error_of_foreign_commit():
+    primary.own.ask(
+        "CREATE EXTENSION postgres_fdw;"
+        " CREATE SERVER f FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1',"
+        f" port '{primary.port}', options '-c spilo.internal=on -c synchronous_commit=off');"
+        " CREATE USER MAPPING FOR postgres SERVER f;"
+        " CREATE FOREIGN TABLE f (n int) SERVER f OPTIONS (table_name 't');"
+        " SELECT pg_advisory_lock(1)"
+    )
+    request = Request(f"INSERT INTO f SELECT 4 + length({LOCK}::text)").waits_for("advisory")
+    with Stall():
+        lease_expires().terminate()
+        primary.own.ask("SELECT pg_advisory_unlock(1)")
+        until(lambda: primary.own.ask("SELECT n FROM t WHERE n = 4"), "the foreign commit")
+        request.waits_for("Extension").cancel()
+    expect(request, "C")
+
+
 def test_timeout_ends_wait_and_nothing_runs():
     with Stall():
         reader = lease_expires()
@@ -268,6 +303,34 @@ def test_retry_of_terminated_commit_waits():
         expect(Request("SELECT FROM t WHERE n = 1"), "TDC")
     expect(requests[0], "C")
     expect(requests[1], "E23505")
+
+
+def test_retry_of_terminated_commit_prepared_waits():
+    set_gate("open")
+    primary.own.ask("BEGIN; INSERT INTO t VALUES (NULL); PREPARE TRANSACTION 'a'")
+    with Stall():
+        first = Request("COMMIT PREPARED 'a'").waits_for("SyncRep")
+        first.terminate()
+        expect(first, "N57P01 closed none")
+        retry = Request("COMMIT PREPARED 'a'").waits_for("SyncRep")
+    expect(retry, "E42704")
+
+
+def test_retry_beside_killed_postmaster_gets_no_answer():
+    expect(Request("INSERT INTO t VALUES (NULL)"), "C")
+    set_gate("open")
+    with Stall():
+        first = Request("INSERT INTO t VALUES (3)").waits_for("SyncRep")
+        retry = Request(
+            "DO $$BEGIN RAISE NOTICE 'runs';"
+            " WHILE NOT EXISTS (SELECT FROM t WHERE n = 3) LOOP END LOOP;"
+            " INSERT INTO t VALUES (3) ON CONFLICT DO NOTHING; END$$"
+        )
+        retry.client.results(until="N")
+        os.kill(int((primary.data / "postmaster.pid").read_text().split()[0]), signal.SIGKILL)
+        answers = first.answer(), retry.answer()
+    until(primary.starts, "the end of the old processes")
+    assert all(answer.startswith(" closed") for answer in answers), answers
 
 
 def test_retry_after_crash_waits():
