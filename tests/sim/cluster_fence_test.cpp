@@ -286,14 +286,13 @@ TEST_CASE("fence: a standby that has voted gives no promise, and does not follow
 }
 
 TEST_CASE("fence: a server that did not listen when its agent died never opens as a primary") {
-  const auto has_two_primaries = [](bool no_guard, bool crashes) {
+  const auto has_two_primaries = [](bool no_guard) {
     auto chosen = fenced_options("quorum");
     chosen.no_guard = no_guard;
     SettledCluster cluster(chosen);
     auto& server = cluster.server(cluster.first);
     server.faults.listen_delay = 3s;
-    if (crashes) server.kill("kill -9");
-    if (!crashes) cluster.ask(cluster.first, {.kind = ha::OperatorRequest::Kind::restart});
+    cluster.ask(cluster.first, {.kind = ha::OperatorRequest::Kind::restart});
     REQUIRE(cluster.world().run_until(
         [&] { return server.process() == NodeView::Process::starting; }, 5s));
 
@@ -302,11 +301,22 @@ TEST_CASE("fence: a server that did not listen when its agent died never opens a
     return cluster.world().run_until([&] { return server.writable(); }, 5s);
   };
 
-  for (const bool crashes : {true, false}) {
-    CAPTURE(crashes);
-    CHECK_FALSE(has_two_primaries(false, crashes));
-    CHECK(has_two_primaries(true, crashes));
-  }
+  CHECK_FALSE(has_two_primaries(false));
+  CHECK(has_two_primaries(true));
+}
+
+TEST_CASE("fence: a leader whose server has not shown its gate is replaced only after its lease") {
+  SettledCluster cluster(fenced_options("quorum"));
+  auto& server = cluster.server(cluster.first);
+  server.faults.listen_delay = 3s;
+  server.kill("kill -9");
+  REQUIRE(cluster.world().run_until([&] { return server.process() == NodeView::Process::starting; },
+                                    5s));
+
+  cluster.crash_agent(cluster.first);
+  CHECK_FALSE(new_leader(cluster, cluster.first, 3s));
+  CHECK(new_leader(cluster, cluster.first, 1min));
+  check_clean(cluster);
 }
 
 TEST_CASE("fence: a voter that is ahead but can't fence itself delays the election only") {

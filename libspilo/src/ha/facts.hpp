@@ -552,8 +552,8 @@ struct SyncMemory {
   // The latest request to change synchronous_standby_names. It is repeated only after a while.
   SyncNames sync_asked;
   TimePoint sync_asked_at{};
-  // This agent has closed the gate, and has not asked to open it since. A server starts with a closed
-  // gate, so this stays true through a restart.
+  // This agent has closed the gate, and has not asked to open it since. A server starts with a
+  // closed gate, so this stays true through a restart.
   bool gate_closed = false;
   TimePoint gate_set_at{};         // when the last request about the gate has ended
   bool sync_names_failed = false;  // the last request that has ended was not successful

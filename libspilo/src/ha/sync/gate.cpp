@@ -27,7 +27,8 @@ void keep_gate(Plan& plan) {
   if (!node.has_module || !node.running() || !node.problem.empty()) return;
 
   const bool needed = data::wants_gate(plan) && !plan.cluster->sync.voters.empty();
-  const bool open = node.accepts_writes() && !needed;
+  // In a pause, another program may take over a standby, and promote it.
+  const bool open = (node.accepts_writes() || plan.paused) && !needed;
   if (open ? node.gate_open || !is_irreplaceable(plan) : plan.mem.gate_closed) return;
   if (!open && (!data::wants_gate(plan) || !plan.f.store_answers)) return;
   // The next observation shows the result of the last request.
