@@ -23,13 +23,15 @@ class SilentCaller final : public control::Caller {
   void phase(const spilo::ReportedDecision& /*decision*/, spilo::WallTime /*start*/) override {}
 };
 
-void with_cluster(const NodeBackups& node, const std::function<void(control::Cluster&)>& work) {
-  // The first agent creates the file of an SQLite store.
+// The first agent creates the file of an SQLite store.
+bool has_store(const NodeBackups& node) {
   const auto* file = node.config.document.find_path("sqlite.path");
-  if (file != nullptr && !std::filesystem::exists(file->scalar_text())) return;
+  return file == nullptr || std::filesystem::exists(file->scalar_text());
+}
 
+void with_cluster(const std::string& file, const std::function<void(control::Cluster&)>& work) {
   control::Sources sources;
-  sources.file = node.plan.server.node_file;
+  sources.file = file;
   try {
     SilentCaller caller;
     control::Cluster cluster(caller, control::read_settings(sources, read_environment()), {});
@@ -42,13 +44,18 @@ void with_cluster(const NodeBackups& node, const std::function<void(control::Clu
 }  // namespace
 
 spilo::ClusterView read_cluster(const NodeBackups& node) {
+  return has_store(node) ? read_cluster(node.plan.server.node_file) : spilo::ClusterView();
+}
+
+spilo::ClusterView read_cluster(const std::string& node_file) {
   spilo::ClusterView out;
-  with_cluster(node, [&](control::Cluster& cluster) { out = cluster.load().view; });
+  with_cluster(node_file, [&](control::Cluster& cluster) { out = cluster.load().view; });
   return out;
 }
 
 void erase_stopped_cluster(const NodeBackups& node) {
-  with_cluster(node, [](control::Cluster& cluster) {
+  if (!has_store(node)) return;
+  with_cluster(node.plan.server.node_file, [](control::Cluster& cluster) {
     require_no_member(cluster.load().view);
     control::remove_cluster(cluster);
   });

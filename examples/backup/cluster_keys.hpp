@@ -8,6 +8,7 @@ namespace appliance {
 
 // The view is empty if the store does not know the cluster. Throws if the store does not answer.
 spilo::ClusterView read_cluster(const NodeBackups& node);
+spilo::ClusterView read_cluster(const std::string& node_file);
 
 // Deletes all keys, as `spiloctl remove` does. Throws if that fails, or if a member runs.
 void erase_stopped_cluster(const NodeBackups& node);

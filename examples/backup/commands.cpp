@@ -2,19 +2,18 @@
 
 #include <fmt/format.h>
 #include <poll.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <stdexcept>
 #include <utility>
 
+#include "backup/node_backups.hpp"
 #include "common/backup/background.hpp"
 #include "common/backup/inspection.hpp"
 #include "common/backup/repository_id.hpp"
 #include "common/backup/server_state.hpp"
 #include "common/backup/tools.hpp"
-#include "os/file_descriptor.hpp"
 #include "spilo/core/json.hpp"
 
 namespace appliance {
@@ -33,12 +32,7 @@ std::string service_conf(const Backups& plan) {
 
 // Needs no service and writes no file, so it also works on a machine that only has a node's file.
 std::vector<Backup> all_backups(const Backups& plan) {
-  const spilo::FileDescriptor conf(::memfd_create("pgbackrest.conf", 0));
-  ::dprintf(conf.get(), "%s", plan.own.conf.c_str());
-  // pgBackRest 2.59 refuses root. Earlier versions warn of the variable, and go on.
-  if (::geteuid() == 0) ::setenv("PGBACKREST_ALLOW_ROOT", "y", 1);
-  auto catalog = read_catalog(fmt::format("/proc/self/fd/{}", conf.get()),
-                              plan.names[BackupField::passphrase]);
+  auto catalog = read_catalog(ConfInMemory(plan).path(), plan.names[BackupField::passphrase]);
   if (!catalog) throw std::runtime_error(plan.own.address + " " + catalog.error().detail());
 
   auto out = std::move(catalog->earlier);
@@ -99,8 +93,9 @@ Outcome run_while_leading(const Server& server, const Words& words) {
   }
 }
 
-void make_backup(const Backups& plan, const std::string& type) {
-  const auto command = pgbackrest(service_conf(plan), {"--type=" + type, "backup"});
+void make_backup(const Backups& plan, const std::string& type, Words options = {}) {
+  options.insert(options.end(), {"--type=" + type, "backup"});
+  const auto command = pgbackrest(service_conf(plan), options);
   for (bool first = true;; first = false) {
     require_leader(plan.server);
     require_own_repository(plan);
@@ -154,6 +149,10 @@ void back_up_now(const Backups& plan, const std::string& type) {
   if (catalog->backups.empty())
     throw std::runtime_error(plan.own.address + " does not list the new backup; check its mount");
   check_backup(plan, catalog->backups.back());
+  for (const int number : plan.further_repositories) {
+    fmt::print("making the same backup in repo{}\n", number);
+    make_backup(plan, type, further_backup_options(number, *catalog));
+  }
 
   // If this node can't do it now, the leader's service lets the old backups expire.
   if (!leads(plan.server)) return;

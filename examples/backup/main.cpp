@@ -5,9 +5,12 @@
 #include <CLI/CLI.hpp>
 #include <filesystem>
 #include <optional>
+#include <vector>
 
 #include "backup/commands.hpp"
+#include "backup/launchers.hpp"
 #include "backup/node_backups.hpp"
+#include "backup/rehearsal.hpp"
 #include "backup/second_cluster.hpp"
 #include "backup/service.hpp"
 #include "backup/verify.hpp"
@@ -27,6 +30,7 @@ using namespace appliance;
 std::optional<int> run_for_server(int argc, char** argv) {
   const Words words(argv, argv + argc);
   if (argc < 4) return {};
+  if (words[1] == "without-connections") become_without_connections({argv + 2, argv + argc});
   const auto is_target = [](const std::string& word) { return word.starts_with("--datadir="); };
   if (words[1] == "restore" && std::ranges::any_of(words, is_target))
     return restore(argc - 2, argv + 2, key_names());
@@ -65,16 +69,46 @@ struct Arguments {
 };
 
 void describe_target(CLI::App& command, RecoveryTarget& target) {
-  auto* time = command.add_option(
-      "--time", target.time, "Recovery target with its zone; default: the end of the archive");
-  time->check([](const std::string& text) { return text.empty() ? "must not be empty" : ""; });
+  const auto is_given = [](const std::string& text) {
+    return text.empty() ? "must not be empty" : "";
+  };
+  const std::vector ends = {
+      command
+          .add_option("--time",
+                      target.time,
+                      "Recovery target with its zone; default: the end of the archive")
+          ->check(is_given),
+      command.add_option("--xid", target.xid, "End with this transaction")
+          ->check(CLI::Range(std::uint64_t{1}, std::uint64_t{INT64_MAX}).description("")),
+      command.add_option("--lsn", target.lsn, "End before this position in the WAL")
+          ->check(is_given),
+      command
+          .add_option(
+              "--name", target.restore_point, "End at the newest restore point of this name")
+          ->check(is_given),
+      command.add_flag(
+          "--until-gap", target.until_gap, "End at a missing WAL segment, and lose the rest")};
+  for (auto* one : ends)
+    for (auto* other : ends)
+      if (one != other) one->excludes(other);
+  command.add_flag("--exclusive", target.exclusive, "End before the commit of --xid, or at --time");
   command
-      .add_option(
-          "--timeline", target.timeline, "Timeline to follow; default: the one of that time")
+      .add_option("--timeline",
+                  target.timeline,
+                  "Timeline to follow; default: the one of that time, or the newest")
       ->check(CLI::Range(1U, 0xFFFFFFFFU).description(""));
   command
-      .add_flag("--until-gap", target.until_gap, "End at a missing WAL segment, and lose the rest")
-      ->excludes(time);
+      .add_option("--major", target.major, "Restore the data of this earlier version of PostgreSQL")
+      ->check(CLI::Range(10, 99).description(""));
+  command.add_flag(
+      "--allow-dropped", target.allow_dropped, "Accept a target inside of a running DROP DATABASE");
+}
+
+void describe_copy(CLI::App& command, SecondCluster& second) {
+  command.add_option("directory", second.directory, "A new directory for all its files")
+      ->required();
+  command.add_option("--port", second.port, "Its port on 127.0.0.1; default: 5433")
+      ->check(CLI::Range(1, 65535));
 }
 
 void describe(CLI::App& app, Arguments& arguments) {
@@ -92,11 +126,16 @@ void describe(CLI::App& app, Arguments& arguments) {
 
   auto& second = arguments.second;
   auto* command = app.add_subcommand("restore", "Restore a point in time as a second cluster");
-  command->add_option("directory", second.directory, "A new directory for all its files")
-      ->required();
+  describe_copy(*command, second);
   describe_target(*command, second.target);
-  command->add_option("--port", second.port, "Its port on 127.0.0.1; default: 5433")
-      ->check(CLI::Range(1, 65535));
+  command
+      ->add_option("--database", second.target.databases, "Restore only this one; can be repeated")
+      ->allow_extra_args(false);
+  command = app.add_subcommand("rehearse-upgrade", "Upgrade a restored copy, and leave it running");
+  describe_copy(*command, second);
+  command->add_option("--to", second.upgrade_to, "The new major version of PostgreSQL")
+      ->required()
+      ->check(CLI::Range(10, 99).description(""));
   app.add_subcommand("discard", "Stop a second cluster, and delete it")
       ->add_option("directory", second.directory, "The directory that `restore` has made")
       ->required();
@@ -149,7 +188,10 @@ void perform(const CLI::App& command,
   if (name == "list") return list_backups(node.plan, arguments.json);
   if (name == "now") return back_up_now(node.plan, arguments.type);
   if (name == "verify") return verify_backup(node, Occasion::command);
-  if (name == "restore") return restore_second_cluster(node, arguments.second);
+  if (name == "restore")
+    return fmt::print("The second cluster is ready.\n{}\n",
+                      second_cluster_commands(node, start_second_cluster(node, arguments.second)));
+  if (name == "rehearse-upgrade") return rehearse_upgrade(node, arguments.second);
   if (name == "restore-cluster")
     return restore_whole_cluster(node, arguments.target, arguments.force);
   become_pgbackrest(node.plan, with_strict_recovery(node.plan, command.remaining()));

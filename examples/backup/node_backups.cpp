@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 #include <pwd.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -14,6 +15,7 @@
 
 #include "common/backup/repository.hpp"
 #include "common/backup/settings.hpp"
+#include "common/backup/tool_options.hpp"
 #include "common/library/files.hpp"
 #include "common/library/server.hpp"
 #include "common/system/lookup.hpp"
@@ -32,6 +34,11 @@ std::string backup_setting(const Config& config, std::string_view key) {
   return value == nullptr || value->is_null() ? "" : value->scalar_text();
 }
 
+std::string tool_value(const spilo::json::Value& value) {
+  if (const auto flag = value.as_bool()) return *flag ? "y" : "n";
+  return value.is_null() || value.is_array() || value.is_object() ? "" : value.scalar_text();
+}
+
 // Reads the keys of the section, and notes which ones it has read.
 class SectionReader {
  public:
@@ -47,6 +54,11 @@ class SectionReader {
     out.keep_days = number("keep_days");
     out.compression = text("compression");
     out.upload_processes = number("processes");
+    out.from_replica = flag_of(text("from_replica")).value_or(false);
+    if (const auto* given = config_.document.find_path("backup.pgbackrest");
+        given != nullptr && given->is_object())
+      for (const auto& [name, value] : *given->as_object())
+        out.tool_options[name] = tool_value(value);
 
     // For example, a `password` beside a directory could be mistaken for encryption.
     for (const char* key :
@@ -134,6 +146,11 @@ Server server_of(const Config& config, const std::string& file) {
       std::filesystem::path(spilo::pg::without_links(options.data_dir)).lexically_normal();
   out.bin_dir = options.bin_dir;
   out.port = std::to_string(options.port);
+  out.address = options.connect_address.substr(0, options.connect_address.rfind(':'));
+  // pgBackRest listens on one address. Of several, the other nodes use the published one.
+  out.backup_host = options.listen.find(',') == std::string::npos ? options.listen : out.address;
+  out.backup_port =
+      static_cast<int>(number_of(backup_setting(config, "port")).value_or(out.backup_port));
   out.user = options.superuser.username;
   if (const auto* self = ::getpwuid(::geteuid()); out.user.empty() && self != nullptr)
     out.user = self->pw_name;
@@ -212,15 +229,29 @@ FieldNames key_names() {
            {keep, "backup.keep"},
            {keep_days, "backup.keep_days"},
            {compression, "backup.compression"},
+           {tool_options, "backup.pgbackrest"},
            {source_scope, "`scope`"},
            {source_suffix, "backup.suffix"},
            {source_passphrase, "backup.encryption.password"},
            {target_time, "--time"}}};
 }
 
+ConfInMemory::ConfInMemory(const Backups& plan) : file_(::memfd_create("pgbackrest.conf", 0)) {
+  ::dprintf(file_.get(), "%s", plan.own.conf.c_str());
+  // pgBackRest 2.59 refuses root. Earlier versions warn of the variable, and go on.
+  if (::geteuid() == 0) ::setenv("PGBACKREST_ALLOW_ROOT", "y", 1);
+}
+
+std::string ConfInMemory::path() const {
+  return fmt::format("/proc/self/fd/{}", file_.get());
+}
+
 void require_repository(const NodeBackups& node) {
   if (spilo::find_executable("pgbackrest", spilo::own_search_path()).empty())
     throw std::runtime_error("pgbackrest is not in the PATH; install the package pgbackrest");
+  if (auto problem = tool_options_problem(node.plan, ConfInMemory(node.plan).path());
+      !problem.empty())
+    throw std::runtime_error(problem);
 
   const auto place = backup_setting(node.config, "repository");
   if (place.starts_with('/') && ::access(place.c_str(), X_OK) != 0)

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "common/backup/plan.hpp"
+#include "os/file_descriptor.hpp"
 #include "spilo/config/load.hpp"
 
 namespace appliance {
@@ -24,7 +25,17 @@ Backups plan_for(const spilo::config::Config& config, const Server& server);
 // Returns the names that the node's file and the command line have for the fields.
 FieldNames key_names();
 
-// Throws if pgBackRest is not installed, or if the repository is a directory that is missing.
+// pgBackRest's configuration, for commands that need no service and write no file.
+class ConfInMemory {
+ public:
+  explicit ConfInMemory(const Backups& plan);
+  std::string path() const;
+
+ private:
+  spilo::FileDescriptor file_;
+};
+
+// Throws if pgBackRest is not installed, if it refuses the user's options, or if the repository is a directory that is missing.
 void require_repository(const NodeBackups& node);
 
 }  // namespace appliance

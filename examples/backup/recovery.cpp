@@ -77,39 +77,6 @@ constexpr const char* private_server_settings[] = {
     "log_statement=none",
     "lc_messages=C"};
 
-std::string binaries_for(const spilo::pg::PgOptions& options, const std::string& version) {
-  const auto named = options.bin_name.find("postgres");
-  const auto postgres = named == options.bin_name.end() ? "postgres" : named->second;
-  for (const auto& place : spilo::pg::places_of_programs(options.bin_dir, std::stoi(version))) {
-    const auto said = run({fs::path(place) / postgres, "--version"}, 1min).output;
-    const auto number = said.find(") ");  // postgres (PostgreSQL) 15.4
-    if (number != said.npos && std::atoi(said.c_str() + number + 2) == std::stoi(version))
-      return place;
-  }
-  throw std::runtime_error(fmt::format(
-      "the backup belongs to PostgreSQL {}; install that version, or set postgresql.bin_dir",
-      version));
-}
-
-// Returns the location of each tablespace in the backup, by its OID.
-std::map<std::string, std::string> tablespaces_of(const std::string& conf, const Backup& backup) {
-  const auto about =
-      run(pgbackrest(conf, {"--set=" + backup.label, "--output=json", "info"}), 2min);
-  const auto parsed = spilo::json::parse(about.last_line());
-  if (!about.ok() || !parsed || !parsed->is_array())
-    throw std::runtime_error("the repository does not answer: " + about.words());
-
-  const auto items = [](const spilo::json::Value* list) {
-    return list != nullptr && list->is_array() ? *list->as_array() : spilo::json::Array();
-  };
-  std::map<std::string, std::string> out;
-  for (const auto& one_stanza : items(&*parsed))
-    for (const auto& one : items(one_stanza.find("backup")))
-      for (const auto& space : items(one.find("tablespace")))
-        out[std::to_string(space.get_int("oid").value_or(0))] = space.get_string("destination");
-  return out;
-}
-
 constexpr const char* claimed_places = "/places";
 
 // Returns `place` if it has no files, and otherwise a new directory on the same volume. The name is
@@ -154,13 +121,17 @@ class RecoveryLog {
 
 }  // namespace
 
-void check_target(const RecoveryTarget& target) {
-  const auto time = time_with_zone(target.time);
-  if (!target.time.empty() && !time)
-    throw std::runtime_error(fmt::format("--time {}", needs_time_zone));
-  if (time && *time > std::chrono::system_clock::now())
-    throw std::runtime_error(
-        "--time is in the future; check its zone, or leave it out for the end of the archive");
+std::string postgres_of(const spilo::pg::PgOptions& options, int major) {
+  const auto named = options.bin_name.find("postgres");
+  const auto postgres = named == options.bin_name.end() ? "postgres" : named->second;
+  for (const auto& place : spilo::pg::places_of_programs(options.bin_dir, major)) {
+    const auto file = fs::path(place) / postgres;
+    const auto said = run({file, "--version"}, 1min).output;
+    const auto number = said.find(") ");  // postgres (PostgreSQL) 15.4
+    if (number != said.npos && std::atoi(said.c_str() + number + 2) == major) return file;
+  }
+  throw std::runtime_error(fmt::format(
+      "this command needs PostgreSQL {}; install that version, or set postgresql.bin_dir", major));
 }
 
 void write_or_throw(const std::string& file, const std::string& text) {
@@ -172,25 +143,26 @@ Recovery::Recovery(const NodeBackups& node,
                    std::string directory,
                    const RecoveryTarget& target,
                    Use use)
-    : node_(node), directory_(std::move(directory)), use_(use), until_gap_(target.until_gap) {
+    : node_(node), directory_(std::move(directory)), use_(use), target_(target) {
   options_.config = source_conf(directory_);
   options_.datadir = directory_ + "/restored";
   options_.program = spilo::config::backup_program();
   options_.address = node.plan.own.address;
   options_.names = node.plan.names;
-  options_.time = target.time;
-  options_.timeline = target.timeline;
 
   auto server = node.plan.server;
   server.run_dir = directory_;
   server.data_dir = data_dir();
   write_or_throw(options_.config, plan_for(node.config, server).own.conf);
+  resolve_target(target, options_, directory_ + "/search");
   plan_ = plan_restore(options_);
   compare_repository();
   if (!plan_.broken.empty() && use_ == Use::test)
     throw std::runtime_error(plan_.broken + "; make a full backup");
   if (!plan_.broken.empty()) fmt::print(stderr, "warning: {}\n", plan_.broken);
-  bin_dir_ = binaries_for(node.config.node->postgresql, plan_.route.backup.version);
+  bin_dir_ =
+      fs::path(postgres_of(node.config.node->postgresql, std::stoi(plan_.route.backup.version)))
+          .parent_path();
 }
 
 // After a wrong mount, the repository can be an old copy. An operator may want exactly that one.
@@ -257,7 +229,8 @@ void Recovery::protect_tablespaces() const {
   const auto refuse_newer = [&](const std::string& directory) {
     for (const auto& oid : spilo::pg::names_in(directory + "/pg_tblspc"))
       // A tablespace without a link is inside of the data directory.
-      if (!tablespaces_.contains(oid) && fs::is_symlink(fs::path(directory) / "pg_tblspc" / oid))
+      if (!contents_.tablespaces.contains(oid) &&
+          fs::is_symlink(fs::path(directory) / "pg_tblspc" / oid))
         throw std::runtime_error(fmt::format(
             "tablespace {} is newer than the backup {}, and its recovery would overwrite this "
             "node's files; make a new backup, or restore on a machine without data of this cluster",
@@ -286,7 +259,7 @@ bool Recovery::has_claimed(const std::string& directory, const std::string& plac
 Words Recovery::tablespace_arguments() const {
   if (use_ != Use::in_place) return {"--tablespace-map-all=" + data_dir() + "-tablespaces"};
   Words out;
-  for (const auto& [oid, place] : tablespaces_)
+  for (const auto& [oid, place] : contents_.tablespaces)
     out.push_back(fmt::format("--tablespace-map={}={}", oid, claim(vacant_place(place, true))));
   return out;
 }
@@ -301,10 +274,11 @@ void Recovery::copy_backup() {
       fmt::print(stderr, "warning: {} can't be created, so pg_wal will be in data_dir\n", place);
   }
 
-  tablespaces_ = tablespaces_of(options_.config, plan_.route.backup);
+  contents_ = BackupContents(options_.config, plan_.route.backup);
   protect_tablespaces();
   auto arguments = restore_arguments(options_, plan_.route);
   for (auto& word : tablespace_arguments()) arguments.push_back(std::move(word));
+  for (auto& word : database_arguments()) arguments.push_back(std::move(word));
   arguments.emplace_back("restore");
   fmt::print("{}\n", restore_sentence(options_, plan_.route));
   const auto copied = run_watched(pgbackrest(options_.config, arguments));
@@ -318,7 +292,7 @@ void Recovery::prepare_server() {
   // The recovery ends where the archive ended before the check of the tablespaces.
   const RecoveryFiles files(options_.config);
   write_or_throw(files.last, last_segment(plan_.archive, plan_.route.timeline));
-  if (until_gap_) write_or_throw(files.ends_at_gap, "");
+  if (target_.until_gap) write_or_throw(files.ends_at_gap, "");
 
   // The first value applies if the node keeps its configuration outside of the data directory.
   const auto control = spilo::pg::read_control_file(data_dir());
@@ -381,9 +355,14 @@ void Recovery::start_server() {
 
 std::string Recovery::advice() const {
   if (use_ == Use::test) return "Make a new backup";
-  if (!options_.time.empty())
+  if (options_.has_target() && plan_.is_before_upgrade())
     return fmt::format(
-        "If timeline {} ends before the target, leave out --time, or name another --timeline",
+        "If PostgreSQL {0} had stopped before the target, replace the target by --major {0}, which "
+        "restores the last commit of that version",
+        plan_.route.backup.version);
+  if (options_.has_target())
+    return fmt::format(
+        "If timeline {} ends before the target, leave the target out, or name another --timeline",
         plan_.route.timeline);
   return "Put a missing or damaged WAL file back into the repository. To give up the commits after "
          "it, restore with --time, or with --until-gap if the file is missing";
@@ -411,15 +390,53 @@ void Recovery::wait_for_promotion() {
 }
 
 // DROP DATABASE first marks its database as invalid, and other sessions commit until it ends. An
-// interrupted drop leaves the same mark for good, so the mark must not prevent each restore.
-void Recovery::name_invalid_databases() {
+// interrupted drop leaves the same mark for good, so the operator can accept it.
+void Recovery::check_invalid_databases() {
   const auto names =
       ask("SELECT string_agg(quote_ident(datname), ', ') FROM pg_database WHERE datconnlimit = -2");
-  if (!names.empty())
-    fmt::print(stderr,
-               "warning: DROP DATABASE had already begun at the target for {}. To get such a "
-               "database back, restore to a time before the start of that statement\n",
-               names);
+  if (!names.empty() && !target_.allow_dropped)
+    throw std::runtime_error(fmt::format(
+        "DROP DATABASE had already begun at the target for {}. To get such a database back, "
+        "restore to a time before the start of that statement. To do without it, add "
+        "--allow-dropped",
+        names));
+}
+
+// A database that the backup lacks can be a copy of any other one, so its recovery needs them all.
+Words Recovery::database_arguments() {
+  std::set<std::string> wanted(target_.databases.begin(), target_.databases.end());
+  if (wanted.empty()) return {};
+  std::set<std::string> others;
+  for (const auto& [oid, name] : contents_.databases)
+    if (wanted.erase(name) == 0 && !is_system_database(name)) others.insert(oid);
+  if (wanted.empty()) left_out_ = std::move(others);
+
+  Words out;
+  for (const auto& oid : left_out_) out.push_back("--db-exclude=" + oid);
+  return out;
+}
+
+void Recovery::keep_named_databases() {
+  const auto all =
+      spilo::json::parse(ask("SELECT jsonb_object_agg(datname, oid::text) FROM pg_database"))
+          .value();
+  for (const auto& name : target_.databases) {
+    const auto oid = all.get_string(name);
+    if (oid.empty())
+      throw std::runtime_error(fmt::format("the database {} did not exist at the target", name));
+    if (!left_out_.empty() && (left_out_.contains(oid) || !contents_.databases.contains(oid)))
+      throw std::runtime_error(fmt::format(
+          "another database has got the name {} since the backup; leave out --database", name));
+  }
+
+  for (const auto& [name, oid] : *all.as_object()) {
+    if (is_system_database(name) || std::ranges::count(target_.databases, name) != 0) continue;
+    const auto row = " WHERE oid = " + oid.scalar_text();
+    ask("UPDATE pg_database SET datallowconn = false, datistemplate = false, datconnlimit = -1" +
+        row);
+    // A prepared transaction or a subscription prevents the drop. The database then stays closed.
+    run_client("dropdb", {"--", name});
+  }
 }
 
 std::string Recovery::replay() {
@@ -434,7 +451,7 @@ std::string Recovery::replay() {
   if (forks.empty()) throw std::runtime_error("the restored server has begun no new timeline");
   const auto& end = forks.back();
   // PostgreSQL also ends a recovery without an error at a record that is damaged.
-  if (options_.time.empty() && !until_gap_ &&
+  if (!options_.has_target() && !target_.until_gap &&
       !fs::exists(RecoveryFiles(options_.config).complete)) {
     const auto size = spilo::pg::read_control_file(data_dir()).value().wal_segment_size;
     throw std::runtime_error(
@@ -443,7 +460,8 @@ std::string Recovery::replay() {
                     advice()));
   }
 
-  if (!options_.time.empty()) name_invalid_databases();
+  if (!target_.databases.empty()) keep_named_databases();
+  if (options_.has_target()) check_invalid_databases();
 
   const auto commit =
       ask("SELECT to_char(pg_last_xact_replay_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD "

@@ -4,21 +4,15 @@
 
 #include <functional>
 #include <map>
+#include <set>
 #include <string>
 
+#include "backup/backup_contents.hpp"
 #include "backup/node_backups.hpp"
-#include "common/backup/restore.hpp"
+#include "backup/target.hpp"
+#include "config/node_options.hpp"
 
 namespace appliance {
-
-struct RecoveryTarget {
-  std::string time;        // empty: the end of the archive
-  std::string timeline;    // empty: the one that was current at that time
-  bool until_gap = false;  // accept that the recovery ends at a gap in the archive
-};
-
-// Throws if the target can't be right.
-void check_target(const RecoveryTarget& target);
 
 class Recovery {
  public:
@@ -55,7 +49,6 @@ class Recovery {
 
   // Returns the path of a program of the data's PostgreSQL version.
   std::string program(const std::string& name) const;
-  const std::string& bin_dir() const { return bin_dir_; }
   // Runs a program of the data's PostgreSQL version to its end.
   Outcome run_program(const std::string& name, Words arguments);
   // The same for a client, which gets the arguments for the superuser's login.
@@ -73,21 +66,27 @@ class Recovery {
   bool raise_limits();
   void start_server();
   void wait_for_promotion();
-  void name_invalid_databases();
+  void check_invalid_databases();
+  Words database_arguments();
+  void keep_named_databases();
   std::string advice() const;
 
   const NodeBackups& node_;
   std::string directory_;
   Use use_;
-  bool until_gap_;
+  RecoveryTarget target_;
   RestoreOptions options_;
   RestorePlan plan_;
-  std::map<std::string, std::string> tablespaces_;  // their locations in the backup, by OID
+  BackupContents contents_;
+  std::set<std::string> left_out_;     // the OIDs of the databases that have empty files
   std::map<std::string, int> limits_;  // parameters that must be as high as on the primary
   std::string bin_dir_;
   pid_t server_ = 0;
   pid_t tool_ = 0;
 };
+
+// Returns the server's binary for this major version, or throws.
+std::string postgres_of(const spilo::pg::PgOptions& options, int major);
 
 // Writes a file that only this user can read, or throws.
 void write_or_throw(const std::string& file, const std::string& text);

@@ -17,13 +17,15 @@
 #include <random>
 #include <stdexcept>
 
+#include "backup/launchers.hpp"
 #include "common/backup/tools.hpp"
 #include "common/library/config.hpp"
 #include "common/library/files.hpp"
+#include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
+#include "common/system/lookup.hpp"
 #include "config/node_options.hpp"
 #include "config/yaml.hpp"
-#include "model/shell_word.hpp"
 #include "os/file_descriptor.hpp"
 
 namespace appliance {
@@ -34,7 +36,6 @@ namespace fs = std::filesystem;
 namespace json = spilo::json;
 
 constexpr const char* made_marker = "/made-by-spilo-backup";
-constexpr const char* launcher = "/postgres";
 
 // ---- before the restore
 
@@ -108,27 +109,27 @@ bool archive_newest_wal(const Server& server) {
 
 // ---- the restore
 
-// Writes the script through which the agent starts the server. Extensions such as pg_cron, TimescaleDB
-// and pglogical run their jobs in background workers, and reach other servers from there. An agent
-// allows at least two workers, and only a later argument overrides its value.
-void write_launcher(const std::string& directory, const std::string& postgres) {
-  const auto file = directory + launcher;
-  write_or_throw(
-      file,
-      fmt::format("#!/bin/sh\n[ \"$1\" != -D ] || set -- \"$@\" --max_worker_processes=0\n"
-                  "exec {} \"$@\"\n",
-                  spilo::shell_word(postgres)));
-  if (::chmod(file.c_str(), 0700) != 0 || ::access(file.c_str(), X_OK) != 0)
-    throw std::runtime_error(file + " can't be run; choose a directory on a volume without noexec");
+// Returns the directory of the binaries for the restored data.
+std::string write_launchers(const NodeBackups& node,
+                            const SecondCluster& second,
+                            const Recovery& recovery) {
+  const int from = std::stoi(recovery.plan().route.backup.version), to = second.upgrade_to;
+  if (to != 0 && to <= from)
+    throw std::runtime_error(
+        fmt::format("the backup belongs to PostgreSQL {}; choose a newer version", from));
+  if (to != 0)
+    write_launcher(second.directory, to, postgres_of(node.config.node->postgresql, to), false);
+  return write_launcher(second.directory, from, recovery.program("postgres"), to == 0);
 }
 
 // Recovers the data in DIRECTORY/restored, from where the agent takes them. Returns the directory of
 // their binaries.
 std::string recover_data(const NodeBackups& node, const SecondCluster& second) {
   std::optional<Recovery> recovery;
+  std::string bin_dir;
   try {
     recovery.emplace(node, second.directory, second.target, Recovery::Use::copy);
-    write_launcher(second.directory, recovery->program("postgres"));
+    bin_dir = write_launchers(node, second, *recovery);
     recovery->copy_backup();
   } catch (const std::exception&) {
     recovery.reset();
@@ -139,7 +140,7 @@ std::string recover_data(const NodeBackups& node, const SecondCluster& second) {
     const auto result = recovery->replay();
     recovery->stop();
     fmt::print("{}\n", result);
-    return recovery->bin_dir();
+    return bin_dir;
   } catch (const std::runtime_error& problem) {
     throw std::runtime_error(
         fmt::format("{}. Before another attempt, run `spilo-backup discard {}`",
@@ -148,23 +149,46 @@ std::string recover_data(const NodeBackups& node, const SecondCluster& second) {
   }
 }
 
-// Copies the parameters without which the data could not be recovered or dumped.
-void inherit_parameters(const NodeBackups& node, json::Value& document) {
+// A second cluster needs the parameters without which the data could not be recovered or dumped. A
+// rehearsal needs all, except for those that belong to the first cluster's machines.
+bool inherits(const SecondCluster& second, std::string_view name) {
+  if (second.upgrade_to == 0)
+    return starts_with_any(name,
+                           {"shared_preload_libraries",
+                            "max_prepared_transactions",
+                            "max_locks_per_transaction",
+                            "max_connections",
+                            "max_replication_slots"});
+  return !name.ends_with("_directory") && !name.ends_with("_command") &&
+         !starts_with_any(name,
+                          {"archive_",
+                           "ssl",
+                           "unix_socket_",
+                           "hba_file",
+                           "ident_file",
+                           "huge_page",
+                           "shared_buffers",
+                           "synchronous_standby_names",
+                           "synchronized_standby_slots"});
+}
+
+json::Value inherited_parameters(const NodeBackups& node, const SecondCluster& second) {
   const auto shown = run(spiloctl(node.plan.server.node_file, {"show-config"}), 20s);
   const auto cluster = spilo::config::parse_yaml(shown.output);
   const auto& own = node.config.document;
-  const auto* dynamic = shown.ok() && cluster ? &cluster->value : own.find_path("bootstrap.dcs");
+  const auto saved = saved_cluster_settings(second.directory + "/restored");
+  const auto* dynamic = shown.ok() && cluster ? &cluster->value
+                        : saved.is_object()   ? &saved
+                                              : own.find_path("bootstrap.dcs");
 
-  for (const char* name : {"shared_preload_libraries",
-                           "max_prepared_transactions",
-                           "max_locks_per_transaction",
-                           "max_connections",
-                           "max_replication_slots"}) {
-    const auto key = fmt::format("postgresql.parameters.{}", name);
-    for (const auto* source : {dynamic, &own})
-      if (const auto* value = source == nullptr ? nullptr : source->find_path(key))
-        spilo::config::set_path(document, "bootstrap.dcs." + key, *value);
+  auto out = json::Value::object();
+  for (const auto* source : {dynamic, &own}) {
+    const auto* all = source == nullptr ? nullptr : source->find_path("postgresql.parameters");
+    if (all == nullptr || !all->is_object()) continue;
+    for (const auto& [name, value] : *all->as_object())
+      if (inherits(second, name)) out.set(name, value);
   }
+  return out;
 }
 
 // The second node gets none of the first one's callbacks, slots or watchdog.
@@ -214,12 +238,13 @@ postgresql:
   };
   copy("bin_dir", bin_dir);
   for (const auto& [name, file] : options.bin_name) copy("bin_name." + name, file);
-  copy("bin_name.postgres", second.directory + launcher);
+  copy("bin_name.postgres", launcher_name);
   copy("authentication.superuser.username", node.plan.server.user);
   copy("authentication.superuser.password", options.superuser.password);
   copy("authentication.replication.username", options.replication.username);
   copy("authentication.replication.password", options.replication.password);
-  inherit_parameters(node, out);
+  spilo::config::set_path(
+      out, "bootstrap.dcs.postgresql.parameters", inherited_parameters(node, second));
   return out;
 }
 
@@ -292,7 +317,7 @@ std::string full_path(const std::string& directory) {
 
 }  // namespace
 
-void restore_second_cluster(const NodeBackups& node, SecondCluster second) {
+SecondCluster start_second_cluster(const NodeBackups& node, SecondCluster second) {
   const auto& directory = second.directory = full_path(second.directory);
   check_request(node, second);
   make_directory(directory);
@@ -316,12 +341,14 @@ void restore_second_cluster(const NodeBackups& node, SecondCluster second) {
                     "run `spilo-backup discard {0}`",
                     directory));
   }
+  return second;
+}
 
-  fmt::print(
-      "The second cluster is ready.\n"
+std::string second_cluster_commands(const NodeBackups& node, const SecondCluster& second) {
+  return fmt::format(
       "  connect: psql -h {0} -p {1} -U {2} postgres\n"
-      "  remove:  spilo-backup discard {0}\n",
-      directory,
+      "  remove:  spilo-backup discard {0}",
+      second.directory,
       second.port,
       node.plan.server.user);
 }

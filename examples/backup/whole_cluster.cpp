@@ -12,6 +12,7 @@
 #include "common/backup/repository_id.hpp"
 #include "common/backup/repository_use.hpp"
 #include "common/library/server.hpp"
+#include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
 #include "config/node_options.hpp"
 #include "guard/end_server.hpp"
@@ -69,11 +70,18 @@ class ClusterRestore {
     fmt::print(
         "The cluster is restored on {0}.\n"
         "  1. Start the agent of {0}, and wait until `spiloctl list` shows it as the leader.\n"
-        "  2. Start the other agents. A node with later commits keeps them, and stays out of the\n"
-        "     cluster until you run `spiloctl reinit --force {1} NAME`.\n"
+        "  2. {1}\n"
         "In strict synchronous mode, commits wait for the first replica.\n",
         server_.name,
-        server_.scope);
+        other_version_.empty()
+            ? fmt::format("Start the other agents. A node with later commits keeps them, and stays "
+                          "out of the\n"
+                          "     cluster until you run `spiloctl reinit --force {} NAME`.",
+                          server_.scope)
+            : fmt::format("The cluster has returned to PostgreSQL {}. On each other node, move the "
+                          "contents of\n"
+                          "     data_dir aside, and then start the agent.",
+                          other_version_));
   }
 
  private:
@@ -127,21 +135,18 @@ class ClusterRestore {
     scratch.clear(saved_config);
   }
 
-  std::string recover(const Scratch& scratch, const RecoveryTarget& target) const {
+  std::string recover(const Scratch& scratch, const RecoveryTarget& target) {
     Recovery recovery(node_, scratch.path(), target, Recovery::Use::in_place);
-    if (recovery.plan().before_upgrade)
-      throw std::runtime_error(
-          "the target is before a major upgrade, and the repository can't go back to the old "
-          "version; use `spilo-backup restore` for a second cluster");
+    const auto& plan = recovery.plan();
     const RepositoryUse use(
-        source_conf(scratch.path()), recovery.plan().archive.directory, node_.plan.own.address);
+        source_conf(scratch.path()), plan.catalog.archive, node_.plan.own.address);
     // Only the store of the repository's cluster shows that this cluster is stopped.
     if (repository_id_in(stopped_cluster_config()).empty()) use.require_unused();
     recovery.copy_backup();
     auto result = recovery.replay();
     // A later restore follows the new timeline only if the archive has a segment of it.
     const auto begun = timeline_of(recovery.ask("SELECT pg_walfile_name(pg_switch_wal())"));
-    const auto& segments = recovery.plan().archive.segments;
+    const auto& segments = plan.archive.segments;
     if (const auto taken = segments.lower_bound(fmt::format("{:08X}", begun));
         taken != segments.end())
       throw std::runtime_error(fmt::format(
@@ -151,6 +156,11 @@ class ClusterRestore {
           *taken));
     recovery.stop();
     use.require_unchanged();
+    if (plan.is_before_upgrade()) {
+      other_version_ = plan.route.backup.version;
+      // The backup service returns the repository to these data only if they know its present data.
+      note_system_id(recovery.data_dir(), plan.catalog.system_id);
+    }
     return result;
   }
 
@@ -200,6 +210,7 @@ class ClusterRestore {
 
   const NodeBackups& node_;
   const Server& server_;
+  std::string other_version_;  // of the restored data, if the cluster has left it
   pg::Places places_;
   boost::asio::io_context context_;
   spilo::SystemClock clock_{context_.get_executor()};

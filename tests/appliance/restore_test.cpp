@@ -53,6 +53,12 @@ TEST_CASE("restore: the timeline is that of the target, and the backup leads to 
   CHECK(route(150) == "1/1 to 2");
   CHECK(route(250) == "1/1 to 3");
 
+  archive.contested = {3};
+  CHECK(route(50) == "1/1 to 2");
+  CHECK(route(250).starts_with("two clusters"));
+  CHECK(route(250, 3) == "1/1 to 3");
+  archive.contested = {};
+
   backups.push_back(backup_in(2, 6));
   CHECK(route(0) == "1/1 to 3");
   CHECK(route(150) == "2/6 to 2");

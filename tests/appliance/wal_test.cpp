@@ -179,6 +179,20 @@ TEST_CASE("appliance: an error of wal-g is not the end of the archive") {
   }
 }
 
+TEST_CASE("appliance: the receipt for other WAL of the same name does not count") {
+  namespace fs = std::filesystem;
+  FakeRepository repository;
+  const auto receipt = "archive/main/out/" + segment + ".ok";
+  const auto path = repository.directory + "/" + receipt;
+  fs::create_directories(fs::path(path).parent_path());
+  repository.answers("[ -e " + path + " ]");
+  repository.touch("pg_wal/" + segment);
+  repository.touch(receipt);
+  CHECK(repository.put() == 0);
+  fs::last_write_time(path, fs::last_write_time(path) - 1h);
+  CHECK(repository.put() == 1);
+}
+
 TEST_CASE("appliance: a new cluster archives its WAL as soon as the repository is prepared") {
   FakeRepository repository;
   const auto server = [&](const char* status) {

@@ -145,6 +145,7 @@ backups() {
   soon on 2 'spiloctl show-config | grep ^backup_repository'
   run 2 backup 'now --type'
   run 1 backup 'spilo-backup verify'
+  for text in archive-async rehearse-upgrade; do block 1 backup $text >/dev/null; done # see tests/integration
   [ "$(on 1 'spilo-backup list' | grep -c ' full ')" -ge 1 ] || die "a replica does not list the backups"
 }
 
@@ -152,11 +153,14 @@ point_in_time_recovery() {
   local rows="psql -XAtq -v ON_ERROR_STOP=1 \"\$(spiloctl dsn) user=postgres dbname=app\" -c"
   application 'INSERT INTO orders VALUES (101)'
   application 'CREATE DATABASE app'
-  on 1 "$rows 'CREATE TABLE orders AS SELECT generate_series(1, 3) AS id'"
+  on 1 "$rows 'CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1), (2), (3);
+    CREATE TABLE items (id int REFERENCES orders); CREATE VIEW recent AS TABLE orders'"
   target=$(application 'SELECT now()')
-  on 1 "$rows 'DROP TABLE orders'"
+  on 1 "$rows 'DROP TABLE orders CASCADE'"
   run 1 backup 'restore --time'
-  run 1 backup orders.sql
+  ! on 1 "$(block 1 backup orders.sql)" >/mnt/lacking || die "the recipe overlooks what CASCADE took"
+  [ "$(grep -o 'Type: [A-Z ]*' /mnt/lacking | xargs)" = 'Type: VIEW Type: FK CONSTRAINT' ] ||
+    die "the recipe names other objects: $(</mnt/lacking)"
   ! on 1 "$(block 1 backup orders.sql)" || die "the rows are copied into a table that exists"
   run 1 backup rescued.sql
   [ "$(on 1 "$rows 'SELECT count(*) FROM (TABLE orders UNION ALL TABLE orders_rescued) r'")" = 6 ] ||

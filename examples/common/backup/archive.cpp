@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <cstdlib>
 #include <sstream>
 
 #include "common/backup/tools.hpp"
@@ -59,6 +60,27 @@ Timeline current_at(const Archive& archive,
   return out;
 }
 
+// The directories of the archive are named VERSION-ID.
+std::int64_t data_id_of(const std::string& path) {
+  return std::atol(path.c_str() + (path.find('-') + 1));
+}
+
+// Data that return after an upgrade get a further directory. pgBackRest then reads their WAL from both.
+spilo::Result<std::set<std::int64_t>> directories_of(const std::string& config,
+                                                     const spilo::json::Value& files,
+                                                     const std::string& version,
+                                                     const std::string& system_id) {
+  std::set<std::int64_t> out;
+  for (const auto& [path, about] : *files.as_object())
+    if (path.starts_with(version + "-")) out.insert(data_id_of(path));
+  if (out.size() < 2) return out;
+
+  auto catalog = read_catalog(config, "its password");
+  if (!catalog) return archive_error("the repository " + catalog.error().detail());
+  std::erase_if(out, [&](std::int64_t id) { return catalog->system_ids[id] != system_id; });
+  return out;
+}
+
 }  // namespace
 
 Timeline timeline_of(std::string_view name) {
@@ -99,7 +121,9 @@ std::vector<Fork> parse_forks(std::string_view history) {
   return out;
 }
 
-spilo::Result<Archive> list_archive(const std::string& config, const std::string& version) {
+spilo::Result<Archive> list_archive(const std::string& config,
+                                    const std::string& version,
+                                    const std::string& system_id) {
   const auto top = fmt::format("archive/{}", stanza);
   const auto listed =
       run(pgbackrest(config, {"--output=json", "--recurse", "repo-ls", top}), 30min);
@@ -108,21 +132,23 @@ spilo::Result<Archive> list_archive(const std::string& config, const std::string
   if (!files || files->find("archive.info") == nullptr)
     return archive_error(fmt::format("the repository has no file {}/archive.info", top));
 
-  // The directories are named VERSION-NUMBER, and each major upgrade raises the number.
-  long newest = 0;
-  for (const auto& [path, about] : *files->as_object())
-    if (path.starts_with(version + "-"))
-      newest = std::max(newest, std::atol(path.c_str() + version.size() + 1));
-  const auto directory = fmt::format("{}-{}", version, newest);
+  const auto own = directories_of(config, *files, version, system_id);
+  if (!own) return own.error();
 
   Archive out;
-  out.directory = fmt::format("{}/{}", top, directory);
   for (const auto& [path, about] : *files->as_object()) {
-    if (!path.starts_with(directory + "/") || path.ends_with(".tmp")) continue;
+    const auto id = data_id_of(path);
+    const auto whole_path = fmt::format("{}/{}", top, path);
+    if (auto& first = out.first_histories[id];
+        path.ends_with(".history") && (first.empty() || whole_path < first))
+      first = whole_path;
+    if (!own->contains(id) || path.ends_with(".tmp")) continue;
     const auto file = path.substr(path.rfind('/') + 1);  // a segment is SEGMENT-CHECKSUM.TYPE
     const auto name = file.substr(0, file.find('-'));
     const auto time = about.get_int("time").value_or(0);
-    if (file.ends_with(".history")) out.histories[timeline_of(file)].archived = time;
+    if (file.ends_with(".history")) out.histories[timeline_of(file)] = {time, {}, whole_path, id};
+    if (file.starts_with(contested_prefix))
+      out.contested.insert(timeline_of(file.substr(contested_prefix.size())));
     if (name.ends_with(".partial")) out.partial.insert(name.substr(0, name.find('.')));
     if (!is_segment(name)) continue;
     out.segments.insert(name);
@@ -140,19 +166,24 @@ spilo::Result<Archive> list_archive(const std::string& config, const std::string
 }
 
 spilo::Result<Archive> read_archive(const std::string& config,
-                                    const std::string& version,
+                                    const Backup& backup,
                                     Timeline wanted) {
-  auto out = list_archive(config, version);
+  auto out = list_archive(config, backup.version, backup.system_id);
   if (!out) return out;
   const auto used = timelines_with_wal(*out);
   for (auto& [timeline, history] : out->histories) {
     if (!used.contains(timeline) && timeline != wanted) continue;
-    const auto path = fmt::format("{}/{:08X}.history", out->directory, timeline);
-    const auto got = run(pgbackrest(config, {"repo-get", path}), 2min);
-    if (!got.ok()) return archive_error(fmt::format("{} can't be read: {}", path, got.words()));
-    history.forks = parse_forks(got.output);
+    auto forks = read_forks(config, history.path);
+    if (!forks) return forks.error();
+    history.forks = std::move(*forks);
   }
   return out;
+}
+
+spilo::Result<std::vector<Fork>> read_forks(const std::string& config, const std::string& path) {
+  const auto got = run(pgbackrest(config, {"repo-get", path}), 2min);
+  if (!got.ok()) return archive_error(fmt::format("{} can't be read: {}", path, got.words()));
+  return parse_forks(got.output);
 }
 
 std::string last_segment(const Archive& archive, Timeline timeline) {
@@ -180,6 +211,13 @@ spilo::Result<Route> choose_route(const std::vector<Backup>& backups,
     return reaches(archive, one, timeline);
   });
   const auto used = timelines_with_wal(archive);
+  if (wanted == 0 && archive.contested.contains(timeline))
+    return archive_error(fmt::format(
+        "two clusters have used this repository: one has begun timeline {}, as in a drill, and the "
+        "other has continued an earlier one. Name the timeline of the right cluster; the archive "
+        "has WAL of the timelines {}",
+        timeline,
+        fmt::join(used, ", ")));
   if (backup == backups.rend())
     return archive_error(
         fmt::format("no backup{} leads to timeline {}{}. The archive has WAL of the timelines {}",
@@ -194,7 +232,10 @@ spilo::Result<Route> choose_route(const std::vector<Backup>& backups,
   Route out{*backup, timeline};
   for (const auto later : used) {
     const auto* fork = fork_from(archive, later, timeline);
-    if (wanted == 0 && fork != nullptr && !fork->rollback && reaches(archive, *backup, later))
+    if (wanted != 0 || fork == nullptr || fork->rollback || archive.contested.contains(later))
+      continue;
+    // With another identifier, the cluster has run another major version in between.
+    if (archive.histories.at(later).data_id == backup->data_id && reaches(archive, *backup, later))
       out.timeline = later;
   }
   return out;

@@ -26,8 +26,9 @@ struct Archive {
   struct History {
     std::int64_t archived = 0;  // seconds since 1970; a timeline begins shortly before
     std::vector<Fork> forks;
+    std::string path = {};     // in the repository
+    std::int64_t data_id = 0;  // as in Backup
   };
-  std::string directory;  // in the repository, such as archive/main/15-1
   // Names of 24 digits. A partial segment is among them only if the archive ends with it.
   std::set<std::string> segments;
   // A promoted standby archives the end of the former timeline as SEGMENT.partial. The next timeline's
@@ -35,7 +36,13 @@ struct Archive {
   std::set<std::string> partial;  // without that ending, and only if the whole segment is missing
   std::map<std::string, std::int64_t> archived;  // the time of each segment's file
   std::map<Timeline, History> histories;
+  std::set<Timeline> contested;  // see note_contested_timeline()
+  // The path of the first history file for each Backup::data_id, also for those of other versions.
+  std::map<std::int64_t, std::string> first_histories;
 };
+
+// Begins the name of a file that ends with a timeline.
+inline constexpr std::string_view contested_prefix = "contested-";
 
 // Returns the timeline with which the name of a segment or of a history file begins, or 0.
 Timeline timeline_of(std::string_view name);
@@ -45,12 +52,16 @@ std::uint64_t number_of_segment(std::string_view name, std::uint64_t size);
 std::string name_of_segment(Timeline timeline, std::uint64_t number, std::uint64_t size);
 std::vector<Fork> parse_forks(std::string_view history);
 
-// Lists the files for one major version, but reads none: each `forks` is empty.
-spilo::Result<Archive> list_archive(const std::string& config, const std::string& version);
+// Lists the files for the data with this major version and system identifier, but reads none: each
+// `forks` is empty.
+spilo::Result<Archive> list_archive(const std::string& config,
+                                    const std::string& version,
+                                    const std::string& system_id);
 // Also reads the history of each timeline that has WAL or is `wanted`.
 spilo::Result<Archive> read_archive(const std::string& config,
-                                    const std::string& version,
+                                    const Backup& backup,
                                     Timeline wanted = 0);
+spilo::Result<std::vector<Fork>> read_forks(const std::string& config, const std::string& path);
 
 // Returns the newest segment of this timeline, or an empty text.
 std::string last_segment(const Archive& archive, Timeline timeline);

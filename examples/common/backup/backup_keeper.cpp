@@ -69,8 +69,8 @@ class Keeper {
 
   [[noreturn]] void work() {
     for (;;) {
-      if (plan_.from_replica) backup_server_.keep_running();
       const auto state = ask_server(server_);
+      if (state) backup_server_.keep_running(plan_.from_replica && state->primary);
       if (state) follow_server(*state);
       if (job_) follow_job(state);
       if (state) {
@@ -120,7 +120,7 @@ class Keeper {
   void start_job(const ServerState& state, bool fresh) {
     if (std::exchange(has_made_backup_, false)) judge_backup();
     if (state.primary && fresh) start_expiry();
-    if (!job_ && state.archives && Clock::now() >= backup_at_) start_backup(state);
+    if (!job_ && state.archives && Clock::now() >= backup_at_) start_backup(state, fresh);
   }
 
   void follow_job(const spilo::Result<ServerState>& state) {
@@ -147,11 +147,20 @@ class Keeper {
 
   // ---- backups
 
-  void start_backup(const ServerState& state) {
+  void start_backup(const ServerState& state, bool fresh) {
     const auto& catalog = repository_.catalog();
     const bool urgent = state.primary && repository_.needs_backup();
     auto type = due_backup(plan_, catalog, wall_now());
     if (type.empty() && urgent) type = "incr";
+    int number = 1;
+    for (const int further : plan_.further_repositories) {
+      if (!type.empty()) break;
+      if (!fresh) return;
+      const auto listed = read_catalog(own_conf(server_.run_dir), "its password", further);
+      if (!listed) return backup_failed(fmt::format("repo{} {}", further, listed.error().detail()));
+      type = due_backup(plan_, *listed, wall_now());
+      number = further;
+    }
     if (type.empty()) {
       backup_problem_ = {};  // an operator may have made the backup that has failed here
       return;
@@ -170,9 +179,15 @@ class Keeper {
     auto options = state.primary ? Words() : leader_options(server_);
     if (!options) return backup_failed(options.error().detail());
 
+    if (number > 1)
+      for (auto& word : further_backup_options(number, catalog))
+        options->push_back(std::move(word));
     options->insert(options->end(), {"--type=" + type, "backup"});
     job_.emplace(pgbackrest(own_conf(server_.run_dir), *options), name_of(type), leader);
-    log_.say("", fmt::format("the {} to {} begins", job_->name, plan_.own.address));
+    log_.say("",
+             fmt::format("the {} to {} begins",
+                         job_->name,
+                         number == 1 ? plan_.own.address : fmt::format("repo{}", number)));
   }
 
   bool makes_backups(const ServerState& state, bool urgent) const {
@@ -280,8 +295,8 @@ class Keeper {
     return backup_problem_.empty() ? late_backup() : backup_problem_;
   }
 
-  // The leader reports the state of the backups. A replica reports only a repository that would
-  // fail it after a failover.
+  // The leader reports the state of the backups. A replica reports only its own failed backup, and a
+  // repository that would fail it after a failover.
   void report(const spilo::Result<ServerState>& state) {
     BackupReport out;
     auto problem = server_problems_.refused_login(state);
@@ -293,6 +308,7 @@ class Keeper {
       problem = leaders_problem(*state);
     } else {
       if (state) problem = repository_.access_problem();
+      if (state && problem.empty()) problem = backup_problem_;
       if (problem.empty()) return log_.withdraw();
     }
     out.problems.insert(out.problems.begin(), problem);

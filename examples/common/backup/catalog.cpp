@@ -104,6 +104,7 @@ spilo::Result<Catalog> parse_catalog(std::string_view text) {
       present = data.get_int("id").value_or(0);
       versions[present] = data.get_string("version");
       if (const auto* id = data.find("system-id")) out.system_id = id->scalar_text();
+      out.system_ids[present] = out.system_id;
     }
   if (const auto* all = about.find("archive"); all && all->as_array())
     for (const auto& archive : *all->as_array()) {
@@ -122,6 +123,8 @@ spilo::Result<Catalog> parse_catalog(std::string_view text) {
     const auto* data = entry.find("database");
     const auto id = data == nullptr ? present : data->get_int("id").value_or(0);
     backup.version = versions[id];
+    backup.system_id = out.system_ids[id];
+    backup.data_id = id;
     if (const auto* times = entry.find("timestamp")) {
       backup.start = times->get_int("start").value_or(0);
       backup.stop = times->get_int("stop").value_or(0);

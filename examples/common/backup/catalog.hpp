@@ -4,6 +4,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <map>
 #include <span>
 #include <string>
 #include <string_view>
@@ -25,6 +26,8 @@ struct Backup {
   std::string version;           // of PostgreSQL
   bool has_page_errors = false;  // pgBackRest has found wrong checksums in the data
   std::string missing_file;      // if not empty, the backup can't be restored; see inspection.hpp
+  std::string system_id;
+  std::int64_t data_id = 0;  // each upgrade of the repository raises it, also a return to old data
   bool operator==(const Backup&) const = default;
 };
 
@@ -36,7 +39,8 @@ struct Catalog {
   std::vector<Backup> backups;  // of the data with this identifier; the newest one is the last
   std::string archive;          // directory of its WAL in the repository, such as 15-1
   bool has_wal = false;
-  std::vector<Backup> earlier;  // from before the last major upgrade, in the same order
+  std::vector<Backup> earlier;  // from before the last change of the version, in the same order
+  std::map<std::int64_t, std::string> system_ids;  // by Backup::data_id
 };
 
 // These functions read the output of `pgbackrest info --output=json` and of `wal-g backup-list

@@ -6,23 +6,25 @@
 
 #include <chrono>
 #include <cstdint>
-#include <functional>
 #include <optional>
-#include <string>
 
-#include "common/backup/archive.hpp"
+#include "common/backup/wal_records.hpp"
 
 namespace appliance {
 
-using CommitTime = std::chrono::sys_time<std::chrono::microseconds>;
+// A recovery includes the commits up to this time, or those whose records start before this position.
+struct CommitLimit {
+  CommitTime time = CommitTime::max();
+  std::uint64_t lsn = UINT64_MAX;
+  bool is_within_archive = false;  // the archive is known to have all these commits
+};
 
-// Returns a position right after the last commit up to `target`, or the end of the backup if that is
+// Returns a position right after the last commit within `limit`, or the end of the backup if that is
 // later. A recovery must stop before the first record from there on. Returns nothing unless the WAL
-// continues without a gap beyond the target. `fetch` returns the path of a copy of a segment.
-std::optional<std::uint64_t> position_after_last_commit(
-    const Archive& archive,
-    const Route& route,
-    CommitTime target,
-    const std::function<std::string(const std::string&)>& fetch);
+// continues without a gap beyond the limit.
+std::optional<std::uint64_t> position_after_last_commit(const Archive& archive,
+                                                        const Route& route,
+                                                        const CommitLimit& limit,
+                                                        const FetchSegment& fetch);
 
 }  // namespace appliance

@@ -32,6 +32,7 @@ enum class BackupField {
   keep,
   keep_days,
   compression,
+  tool_options,
   // Of a restore:
   source_repository,
   source_scope,
@@ -94,6 +95,7 @@ struct BackupOptions {
   std::string compression;
   std::optional<std::int64_t> upload_processes, download_processes;
   bool from_replica = false;
+  std::map<std::string, std::string> tool_options;  // pgBackRest's own, such as archive-async
 };
 
 }  // namespace appliance

@@ -4,6 +4,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -15,7 +16,6 @@ namespace appliance {
 // Name of the pgBackRest stanza. Each cluster has its own path in the repository, so all clusters
 // can use the same name. Commands can then be copied from the manual without changes.
 inline constexpr const char* stanza = "main";
-inline constexpr int backup_port = 8432;  // port of pgBackRest's server, for backups from a replica
 
 inline constexpr const char* nightly_schedule = "0 1 * * *";
 
@@ -28,6 +28,9 @@ struct Server {  // the PostgreSQL of this node
   std::string port;
   std::string socket_dir;  // empty: `login` names the host
   std::string address;     // host under which the other nodes reach it
+  // Where pgBackRest's server listens, for backups from a replica.
+  std::string backup_host = "*";
+  int backup_port = 8432;
   std::string user;
   std::string password;
   int major = 0;            // of PostgreSQL, when the container starts
@@ -56,7 +59,9 @@ struct Backups {
   std::optional<Schedule> full, differential, incremental;
   bool from_replica = false;
   Retention retention;
-  FieldNames names;  // for messages
+  std::map<std::string, std::string> tool_options;  // as in BackupOptions
+  std::set<int> further_repositories;               // the numbers that these options use
+  FieldNames names;                                 // for messages
 
   Repository source;             // of a clone
   std::string source_variables;  // shell commands that set the variables of the tools that read it

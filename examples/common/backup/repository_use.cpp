@@ -19,20 +19,28 @@ using namespace std::chrono_literals;
 
 constexpr const char* use_file = "/in-use";  // has the seconds since 1970, and the leader's name
 
+void put_beside_wal(const Server& server, const std::string& name, const std::string& text) {
+  const auto config = own_conf(server.run_dir);
+  const auto file = server.run_dir + name;
+  if (archiving_obstacle(config, server.data_dir).empty() && write_private(file, text))
+    run(pgbackrest(config, {"--no-archive-async", "archive-push", file}), 10s);
+}
+
 }  // namespace
 
 void note_repository_use(const Backups& plan) {
-  const auto& server = plan.server;
-  const auto config = own_conf(server.run_dir);
-  const auto file = server.run_dir + use_file;
-  if (archiving_obstacle(config, server.data_dir).empty() &&
-      write_private(file, fmt::format("{} {}\n", std::time(nullptr), server.name)))
-    run(pgbackrest(config, {"archive-push", file}), 10s);
+  put_beside_wal(
+      plan.server, use_file, fmt::format("{} {}\n", std::time(nullptr), plan.server.name));
+}
+
+void note_contested_timeline(const Backups& plan, Timeline timeline) {
+  put_beside_wal(
+      plan.server, fmt::format("/{}{:08X}", contested_prefix, timeline), plan.server.name + "\n");
 }
 
 RepositoryUse::RepositoryUse(std::string config, const std::string& archive, std::string address)
     : config_(std::move(config)),
-      path_(archive + use_file),
+      path_(fmt::format("archive/{}/{}{}", stanza, archive, use_file)),
       address_(std::move(address)),
       first_(read()) {}
 

@@ -30,6 +30,8 @@ namespace {
 using namespace std::chrono_literals;
 using Role = RestoreOptions::Role;
 
+constexpr const char* fetched_segment = "/pg_wal/RECOVERYXLOG";
+
 // Ends this program with an error. The agent logs the last lines of the output.
 [[noreturn]] void refuse(const std::string& sentence) {
   throw std::runtime_error(sentence);
@@ -124,6 +126,16 @@ Catalog catalog_of(const std::string& conf,
   return std::move(*listed);
 }
 
+// Returns the catalog as it was when the repository last belonged to this version of PostgreSQL.
+Catalog catalog_for_version(const Catalog& catalog, int major, const std::string& source) {
+  Catalog out;
+  for (const auto* backups : {&catalog.earlier, &catalog.backups})
+    for (const auto& backup : *backups)
+      if (backup.version == std::to_string(major)) out.backups.push_back(backup);
+  if (out.backups.empty()) refuse(fmt::format("{} has no backup of PostgreSQL {}", source, major));
+  return out;
+}
+
 // Returns the newest backup from before the target. `source` names the repository in messages.
 const Backup& newest_usable(const RestoreOptions& options,
                             const Catalog& catalog,
@@ -171,21 +183,32 @@ std::string drop_broken(std::vector<Backup>& backups) {
 }
 
 RestorePlan plan_with(const RestoreOptions& options, const Catalog& catalog) {
-  const auto& newest = newest_usable(options, catalog, options.address);
+  const auto offered =
+      options.major == 0 ? catalog : catalog_for_version(catalog, options.major, options.address);
+  const auto& newest = newest_usable(options, offered, options.address);
   RestorePlan out;
   out.route.backup = newest;
-  out.before_upgrade = std::ranges::find(catalog.backups, newest) == catalog.backups.end();
+  out.catalog = catalog;
   if (newest.first_wal.empty()) return out;  // an offline backup names no timeline
 
   const auto wanted = wanted_timeline(options.timeline, newest);
-  auto archive = read_archive(options.config, newest.version, wanted);
+  auto archive = read_archive(options.config, newest, wanted);
   if (!archive) refuse(archive.error().detail());
   out.archive = std::move(*archive);
 
-  auto backups = out.before_upgrade ? catalog.earlier : catalog.backups;
+  auto& backups = out.backups = catalog.earlier;
+  backups.insert(backups.end(), catalog.backups.begin(), catalog.backups.end());
   std::erase_if(backups, [&](const Backup& backup) {
-    return backup.version != newest.version || backup.stop > newest.stop;
+    const auto end = to_int(spilo::parse_lsn(backup.stop_lsn).value_or(spilo::Lsn{}));
+    return backup.system_id != newest.system_id || backup.stop > newest.stop ||
+           (options.lsn != 0 && end > options.lsn);
   });
+  if (backups.empty())
+    refuse(fmt::format(
+        "the target is at {}, before the end of the first backup of PostgreSQL {} in {}",
+        spilo::to_text(spilo::Lsn{options.lsn}),
+        newest.version,
+        options.address));
   out.broken = drop_broken(backups);
   if (backups.empty()) refuse(out.broken);
   const auto time = options.timeline == "latest" ? std::nullopt : time_with_zone(options.time);
@@ -310,14 +333,34 @@ void clone_from_walg(const RestoreOptions& options) {
 // The WAL with the target may have arrived during the copy. The recovery must not read still later WAL,
 // in which pin_recovery_target() has not searched.
 void end_at_present_wal(const RestoreOptions& options, RestorePlan& plan) {
-  if (plan.archive.directory.empty()) return;
-  auto present = list_archive(options.config, plan.route.backup.version);
+  const auto& backup = plan.route.backup;
+  if (backup.first_wal.empty()) return;
+  auto present = list_archive(options.config, backup.version, backup.system_id);
   if (!present) refuse(present.error().detail());
   present->histories = std::move(plan.archive.histories);
   plan.archive = std::move(*present);
   const auto file = RecoveryFiles(options.config).last;
   if (!write_private(file, last_segment(plan.archive, plan.route.timeline)))
     refuse(file + " can't be written");
+}
+
+// No commit of the old version may follow a target just before an upgrade. The archive is complete
+// nevertheless if the new version's history begins in the segment after its last one.
+bool precedes_upgrade(const RestoreOptions& options, const RestorePlan& plan, CommitTime target) {
+  const auto& archive = plan.archive;
+  const auto last = archive.archived.find(last_segment(archive, plan.route.timeline));
+  const auto history = archive.first_histories.find(plan.route.backup.data_id + 1);
+  if (last == archive.archived.end() || history == archive.first_histories.end() ||
+      history->second.empty() ||
+      std::chrono::sys_seconds(std::chrono::seconds(last->second)) < target)
+    return false;
+
+  const auto forks = read_forks(options.config, history->second);
+  if (!forks) refuse(forks.error().detail());
+  const auto size =
+      std::filesystem::file_size(segment_fetcher(options.config, options.datadir)(last->first));
+  return !forks->empty() &&
+         name_of_segment(forks->back().parent, forks->back().lsn / size - 1, size) == last->first;
 }
 
 void restore_clone(const RestoreOptions& options) {
@@ -343,7 +386,7 @@ void restore_clone(const RestoreOptions& options) {
         backup.version,
         options.majors));
   if (options.in_place)
-    RepositoryUse(options.config, plan.archive.directory, options.address).require_unused();
+    RepositoryUse(options.config, catalog.archive, options.address).require_unused();
   fmt::print("{}\n", restore_sentence(options, route));
   auto arguments = restore_arguments(options, route);
   if (options.time.empty()) become_restore(options, std::move(arguments));
@@ -403,6 +446,12 @@ Words restore_arguments(const RestoreOptions& options, const Route& route) {
   out.push_back(route.timeline == timeline_of(route.backup.first_wal)
                     ? "--target-timeline=current"
                     : fmt::format("--target-timeline={}", route.timeline));
+  if (options.lsn != 0)
+    out.insert(out.end(),
+               {"--type=lsn",
+                "--target=" + spilo::to_text(spilo::Lsn{options.lsn}),
+                "--target-exclusive",
+                "--target-action=promote"});
   if (options.time.empty()) return out;
   out.insert(out.end(),
              {"--type=time", "--target=" + postgres_time(options.time), "--target-action=promote"});
@@ -410,18 +459,30 @@ Words restore_arguments(const RestoreOptions& options, const Route& route) {
   return out;
 }
 
-void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan) {
-  if (options.time.empty()) return;
-  const auto directory = std::filesystem::absolute(options.datadir).string();
-  const auto copy = directory + "/pg_wal/RECOVERYXLOG";
-  const auto position = position_after_last_commit(
-      plan.archive, plan.route, last_commit_time(options), [&](const std::string& name) {
-        if (get_wal({options.config, name, copy, "", directory}) != 0)
+FetchSegment segment_fetcher(const std::string& config, const std::string& datadir) {
+  return
+      [config, directory = std::filesystem::absolute(datadir).string()](const std::string& name) {
+        auto copy = directory + fetched_segment;
+        if (get_wal({config, name, copy, "", directory}) != 0)
           refuse(name + " can't be read from the repository; put an intact copy back");
         return copy;
-      });
-  std::remove(copy.c_str());
-  // Without a position, the recovery fails before its target time, and names the cause.
+      };
+}
+
+void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan) {
+  if (!options.has_target()) return;
+  CommitLimit limit;
+  if (options.lsn != 0) {
+    limit.lsn = options.lsn;
+  } else {
+    limit.time = last_commit_time(options);
+    limit.is_within_archive = precedes_upgrade(options, plan, limit.time);
+  }
+  const auto& directory = options.datadir;
+  const auto position = position_after_last_commit(
+      plan.archive, plan.route, limit, segment_fetcher(options.config, directory));
+  std::remove((directory + fetched_segment).c_str());
+  // Without a position, the recovery fails before its target, and names the cause.
   if (position)
     add_recovery_settings(directory,
                           fmt::format("recovery_target_time = ''\nrecovery_target_lsn = '{}'\n"

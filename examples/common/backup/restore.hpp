@@ -7,6 +7,7 @@
 
 #include "common/backup/archive.hpp"
 #include "common/backup/plan.hpp"
+#include "common/backup/wal_records.hpp"
 #include "common/system/process.hpp"
 
 namespace appliance {
@@ -37,6 +38,10 @@ struct RestoreOptions {
   std::string time;       // the recovery target; empty: the end of the archive
   bool exclusive = false;  // a commit at exactly that time is not recovered
   std::string timeline;    // a number, "latest" or "current"; empty: see choose_route()
+  std::uint64_t lsn = 0;   // in place of `time`: the first position that is not recovered
+  int major = 0;           // only the backups of this version of PostgreSQL count; 0: see `time`
+
+  bool has_target() const { return !time.empty() || lsn != 0; }
 
   FieldNames names;  // for messages
 };
@@ -48,8 +53,12 @@ RestoreOptions parse_restore_options(const Words& arguments);
 struct RestorePlan {
   Route route;
   Archive archive;
-  bool before_upgrade = false;  // the repository has continued with a later major version
+  Catalog catalog;
+  std::vector<Backup> backups;  // of the same data as the chosen one; the oldest first
   std::string broken;  // tells why the newest backup is left out; empty: it has all its files
+
+  // True if the repository has continued with another major version.
+  bool is_before_upgrade() const { return route.backup.system_id != catalog.system_id; }
 };
 RestorePlan plan_restore(const RestoreOptions& options);
 
@@ -59,7 +68,11 @@ std::string restore_sentence(const RestoreOptions& options, const Route& route);
 // Returns the options with which `pgbackrest restore` copies the backup and prepares its recovery.
 Words restore_arguments(const RestoreOptions& options, const Route& route);
 
-// Call this after that restore. Replaces a target time by the position of the last commit before it.
+// Returns a function that gets each segment into the restored data in `datadir`, or throws. The next
+// call overwrites the copy.
+FetchSegment segment_fetcher(const std::string& config, const std::string& datadir);
+
+// Call this after that restore. Replaces the target by the position of the last commit before it.
 void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan);
 
 // Returns pgBackRest's option for a restore_command that lets the recovery fail at an error or a gap.

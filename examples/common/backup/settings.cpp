@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "common/backup/repository.hpp"
+#include "common/backup/tool_options.hpp"
 
 namespace appliance {
 namespace {
@@ -90,6 +91,8 @@ PlannedBackups plan_backups(const BackupOptions& options, const Server& server) 
                                plan.retention.in_days ? "time" : "count",
                                plan.retention.amount);
   plan.own.conf = whole_conf(plan.own.conf, options, server);
+  plan.tool_options = options.tool_options;
+  add_tool_options(plan, errors);
 
   const auto& full = options.full_schedule;
   plan.full =

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <chrono>
 #include <cstdlib>
 #include <utility>
@@ -26,6 +27,11 @@ Words pgbackrest(const std::string& config, const Words& more, bool progress) {
             fmt::format("--stanza={}", stanza),
             progress ? "--log-level-console=info" : "--log-level-console=off",
             progress ? "--log-level-stderr=off" : "--log-level-stderr=warn"};
+  // The user can add repositories. Without this option, some commands would mix their contents.
+  const auto decides = [](const std::string& word) {
+    return word == "archive-push" || word.starts_with("stanza-") || word.starts_with("--repo=");
+  };
+  if (std::ranges::none_of(more, decides)) out.emplace_back("--repo=1");
   out.insert(out.end(), more.begin(), more.end());
   const auto variables = variables_file(config);
   return ::access(variables.c_str(), F_OK) == 0 ? with_variables(variables, std::move(out)) : out;
@@ -37,8 +43,12 @@ Words wal_g(const std::string& variables, const Words& more) {
   return out;
 }
 
-spilo::Result<Catalog> read_catalog(const std::string& config, const std::string& passphrase) {
-  const auto listed = run(pgbackrest(config, {"--output=json", "info"}), std::chrono::minutes(2));
+spilo::Result<Catalog> read_catalog(const std::string& config,
+                                    const std::string& passphrase,
+                                    int repository) {
+  const auto listed =
+      run(pgbackrest(config, {fmt::format("--repo={}", repository), "--output=json", "info"}),
+          std::chrono::minutes(2));
   if (!listed.ok())
     return spilo::Error(spilo::errc::command_failed, "does not answer: " + listed.words());
   auto out = parse_catalog(listed.output);
@@ -59,6 +69,13 @@ Words expire_command(const Backups& plan, const Catalog& catalog) {
   const auto amount = safe_retention(plan.retention, catalog, wall_now()).amount;
   return pgbackrest(own_conf(plan.server.run_dir),
                     {fmt::format("--repo1-retention-full={}", amount), "expire"});
+}
+
+Words further_backup_options(int repository, const Catalog& first) {
+  Words out{fmt::format("--repo={}", repository)};
+  if (!first.backups.empty() && !first.backups.back().has_page_errors)
+    out.emplace_back("--expire-auto");
+  return out;
 }
 
 std::string expiry_failure(const Backups& plan, const Outcome& outcome) {

@@ -18,10 +18,16 @@ Words wal_g(const std::string& variables, const Words& more);
 
 // Lists the backups in a repository. The detail of an error continues a sentence that begins with
 // the repository. `passphrase` is the name of the setting that decrypts this repository.
-spilo::Result<Catalog> read_catalog(const std::string& config, const std::string& passphrase);
+spilo::Result<Catalog> read_catalog(const std::string& config,
+                                    const std::string& passphrase,
+                                    int repository = 1);
 
 // True if pgBackRest has not begun, because another of its commands runs on this node.
 bool is_locked(const Outcome& outcome);
+
+// Returns the options for a backup into a further repository, whose old backups expire with it. They
+// stay while the first repository's catalog shows that the data are damaged.
+Words further_backup_options(int repository, const Catalog& first);
 
 // Returns the command that removes old backups. Only the leader may run it.
 Words expire_command(const Backups& plan, const Catalog& catalog);

@@ -122,9 +122,28 @@ bool lacks_stanza(const std::string& message, const fs::path& wal) {
          (has("stanza version ") && !has(fmt::format("stanza version {},", major)));
 }
 
-int push_wal(const std::string& config, const std::string& path, const WalLimits& limits) {
-  const Words command{
-      "pgbackrest", "--config=" + config, fmt::format("--stanza={}", stanza), "archive-push", path};
+// With archive-async, pgBackRest archives ahead, and leaves a file SEGMENT.ok here for each success.
+fs::path receipts_of(const std::string& config) {
+  return fs::path(config).parent_path() / "archive" / stanza / "out";
+}
+
+int push_wal(const std::string& config, const fs::path& path, const WalLimits& limits) {
+  // After a restore of the cluster, other WAL can have the name of an old receipt.
+  std::error_code absent;
+  const auto name = path.filename().string();
+  const auto receipt = receipts_of(config) / (name + ".ok");
+  if (fs::last_write_time(receipt, absent) < fs::last_write_time(path, absent))
+    fs::remove(receipt, absent);
+
+  Words command{"pgbackrest",
+                "--config=" + config,
+                fmt::format("--stanza={}", stanza),
+                "archive-push",
+                path.string()};
+  // The agent also archives WAL that no server offers, and on a disk without room for receipts.
+  if (!is_there(path.parent_path() / "archive_status" / (name + ".ready")) ||
+      !is_there(path.parent_path().parent_path() / "postmaster.pid"))
+    command.emplace_back("--no-archive-async");
   const auto deadline = Clock::now() + limits.preparation;
   for (;;) {
     Launch how;
@@ -193,7 +212,8 @@ class StrictRequest {
     if (status == 0 || major == 0) return status;
     if (status && !is_segment(name_) && !may_hide_timeline()) return missing;
 
-    const auto archive = list_archive(request_.config, std::to_string(major));
+    const auto archive =
+        list_archive(request_.config, std::to_string(major), data_system_id(data_dir_));
     if (!archive) return {};
     if (archive->partial.contains(name_) && segment_after(*archive, route(), name_).empty())
       return get_partial(deadline);
@@ -350,8 +370,11 @@ int get_walg_wal(const WalRequest& request, const WalLimits& limits) {
 int put_wal(const std::string& config, const std::string& path, const WalLimits& limits) {
   const auto has_right_repository = [&] {
     const auto obstacle = archiving_obstacle(config, ".");  // archive_command runs in data_dir
-    if (!obstacle.empty()) std::printf("%s\n", obstacle.c_str());
-    return obstacle.empty();
+    if (obstacle.empty()) return true;
+    std::printf("%s\n", obstacle.c_str());
+    std::error_code ignored;
+    fs::remove_all(receipts_of(config), ignored);
+    return false;
   };
   if (!has_right_repository()) return 1;
   if (const int status = push_wal(config, path, limits); status != 0) return status;

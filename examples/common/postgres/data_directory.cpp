@@ -3,8 +3,10 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <cstdint>
 #include <cstdio>
 #include <filesystem>
+#include <fstream>
 #include <system_error>
 
 #include "common/system/files.hpp"
@@ -19,6 +21,12 @@ constexpr const char* system_ids = "/system_identifiers";
 
 int data_major(const std::string& data_dir) {
   return static_cast<int>(leading_number(first_line(data_dir + "/PG_VERSION")).value_or(0));
+}
+
+std::string data_system_id(const std::string& data_dir) {
+  std::uint64_t id = 0;
+  std::ifstream(data_dir + "/global/pg_control").read(reinterpret_cast<char*>(&id), sizeof id);
+  return std::to_string(id);
 }
 
 void note_system_id(const std::string& data_dir, const std::string& system_id) {

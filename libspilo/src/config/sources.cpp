@@ -53,7 +53,12 @@ bool holds_secret(const json::Value& value) {
   const auto* object = value.as_object();
   return object != nullptr && std::ranges::any_of(*object, [](const json::Member& member) {
            const auto* text = member.second.as_string();
-           return (is_secret(member.first) && text != nullptr && !text->empty()) ||
+           // The keys of backup.pgbackrest have the names of pgBackRest's options.
+           const auto& key = member.first;
+           const bool of_repository =
+               key.starts_with("repo") && (key.ends_with("-pass") || key.ends_with("-key-secret") ||
+                                           key.ends_with("-azure-key"));
+           return ((is_secret(key) || of_repository) && text != nullptr && !text->empty()) ||
                   holds_secret(member.second);
          });
 }

@@ -91,11 +91,7 @@ scenario_backup() {
 
 scenario_backup_upgrade() {
   local before
-  [ -z "$WORK" ] || end_cluster
-  WORK=$(mktemp -d "${TMPDIR:-/tmp}/spilo-cluster-XXXXXX")
-  link_programs "$WORK/pg" "$FROM"
-  link_programs "$WORK/pg" "$TO"
-  PG_BIN=$WORK/pg/$FROM/bin
+  two_versions
   backup_cluster
   drop_table n1 100
   before=$MOMENT

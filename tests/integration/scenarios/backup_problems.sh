@@ -145,14 +145,10 @@ scenario_backup_problems() {
 }
 
 scenario_backup_refuses_upgrade() {
-  [ -z "$WORK" ] || end_cluster
   # pgBackRest 2.55 is the first release that knows PostgreSQL 18.
   printf '%s\n' "pgBackRest 2.55" "$(pgbackrest version)" | sort -VC &&
     skip "$(pgbackrest version) knows PostgreSQL $TO"
-  WORK=$(mktemp -d "${TMPDIR:-/tmp}/spilo-cluster-XXXXXX")
-  link_programs "$WORK/pg" "$FROM"
-  link_programs "$WORK/pg" "$TO"
-  PG_BIN=$WORK/pg/$FROM/bin
+  two_versions
   mounted_cluster "$(distant_schedule)" n1 n2
   upgrade_fails --force
   check "each node names its pgBackRest" grep -q "on n1, n2: its pgBackRest can't read" <<<"$CTL"

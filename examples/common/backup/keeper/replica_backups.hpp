@@ -12,7 +12,7 @@
 namespace appliance {
 
 // Returns the name of the replica that makes the backups. All nodes choose the same replica. The
-// name is empty if no replica is streaming: then the leader makes the backups. Returns nothing if
+// name is empty if no replica streams, apart from those with `nofailover`: then the leader makes the backups. Returns nothing if
 // the members cannot be read.
 std::optional<std::string> chosen_replica(const Server& server);
 
@@ -23,8 +23,8 @@ class BackupServer {
  public:
   BackupServer(const Server& server, const Reporter& log) : server_(server), log_(log) {}
 
-  // Starts pgBackRest's server if it does not run.
-  void keep_running();
+  // Starts or stops pgBackRest's server.
+  void keep_running(bool is_needed);
 
  private:
   const Server& server_;

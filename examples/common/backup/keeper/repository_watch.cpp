@@ -3,11 +3,13 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 #include <sstream>
 #include <utility>
 
 #include "common/backup/archive.hpp"
 #include "common/backup/repository_id.hpp"
+#include "common/backup/repository_use.hpp"
 #include "common/backup/tools.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
@@ -227,18 +229,23 @@ void RepositoryWatch::look_for_later_timeline(const ServerState& state) {
   if (!listed.ok()) return;
 
   const auto own = timeline_of(state.timeline);
-  auto newest = own;
+  std::set<Timeline> later;
   std::istringstream names(listed.output);
   for (std::string name; std::getline(names, name);)
-    if (name.size() == 16) newest = std::max(newest, timeline_of(name));
+    if (name.size() == 16 && timeline_of(name) > own) later.insert(timeline_of(name));
   timeline_problem_ = {};
-  if (newest == own) return;
+  if (later.empty()) return;
+  // The later timeline can also be that of this node's successor.
+  const auto now = ask_server(plan_.server);
+  if (!now || now->timeline != state.timeline || !leads(plan_.server)) return;
+
+  for (const auto timeline : later) note_contested_timeline(plan_, timeline);
   timeline_problem_ = {
       "later timeline",
-      fmt::format("another cluster has archived timeline {0} in {1}, so a restore returns that "
-                  "cluster's data unless it names timeline {2}. Stop that cluster, and run "
-                  "`spiloctl switchover`, which begins a later timeline",
-                  newest,
+      fmt::format("another cluster has archived timeline {0} in {1}, so a restore must name "
+                  "timeline {2}. Stop that cluster, and run `spiloctl switchover`, which begins a "
+                  "later timeline",
+                  *later.rbegin(),
                   plan_.own.address,
                   own)};
 }
