@@ -34,6 +34,7 @@
 #include "appliance/settings/written.hpp"
 #include "common/backup/backup_keeper.hpp"
 #include "common/backup/restore.hpp"
+#include "common/backup/tool_options.hpp"
 #include "common/backup/wal.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
@@ -140,7 +141,9 @@ bool write_backup_files(const Configuration& configuration) {
       ::unlink(file.c_str());  // RW_DIR can have the file of an earlier start
     else if (!write_private(file, *text))
       return false;
-  return true;
+  const auto problem = tool_options_problem(backups, own_conf(directory));
+  if (!problem.empty()) write_log(logs_json(configuration), "error: " + problem);
+  return problem.empty();
 }
 
 // Returns an error message, or an empty text.

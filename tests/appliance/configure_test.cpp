@@ -536,6 +536,17 @@ TEST_CASE("appliance: a restore in place continues the cluster's own archive") {
   CHECK(whole_path.errors.at(0).find("at the end of WALG_S3_PREFIX") != std::string::npos);
 }
 
+TEST_CASE("appliance: a clone to a time checks that it has lost no database") {
+  auto given = with(
+      {{"BACKUP_DIRECTORY", "/b"}, {"CLONE_METHOD", "CLONE_WITH_WALG"}, {"CLONE_SCOPE", "other"}});
+  CHECK(configure(given, machine()).roles_sql.empty());
+  given["CLONE_TARGET_TIME"] = "2026-05-06 07:08:09+00";
+  const auto result = configure(given, machine());
+  CHECK(result.errors.empty());
+  CHECK(result.roles_sql.find("datconnlimit = -2") != std::string::npos);
+  CHECK(at(result, "bootstrap.post_bootstrap") != "(none)");
+}
+
 TEST_CASE("appliance: an empty passphrase for backups stops only a node without data") {
   const auto given = with({{"BACKUP_DIRECTORY", "/b"}, {"BACKUP_PASSPHRASE", ""}});
   auto facts = machine();

@@ -135,6 +135,7 @@ TEST_CASE("appliance: no variable of the Spilo image is ignored silently") {
         {"WALG_S3_CA_CERT_FILE", "/x"},
         {"BACKUP_SCHEDULE", "5 5 * * *"},
         {"BACKUP_NUM_TO_RETAIN", "2"},
+        {"BACKUP_OPTIONS", "archive-async=y compress-level=6"},
         {"WALG_BACKUP_FROM_REPLICA", "true"},
         {"WALG_COMPRESSION_METHOD", "lz4"},
         {"WALG_BACKUP_COMPRESSION_METHOD", "lz4"},

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <cctype>
+#include <sstream>
 #include <string_view>
 #include <utility>
 
@@ -109,7 +110,8 @@ class BackupReader {
         error(
             name,
             "is not passed on to pgBackRest; remove it. The variables in `spilo-appliance --help` "
-            "describe the repository, such as BACKUP_PASSPHRASE for its encryption");
+            "describe the repository, such as BACKUP_PASSPHRASE for its encryption, and "
+            "BACKUP_OPTIONS takes further options");
   }
 
   void warn_of_proxies() {
@@ -145,6 +147,7 @@ class BackupReader {
       refuse_walg_encryption();
       options_.repository = reader.read(*place, variable, server_.scope);
       read_schedules();
+      read_tool_options();
       add_archiving_rows(variable);
     }
     names_.names.merge(wording_for(out_.wording).names);
@@ -186,6 +189,16 @@ class BackupReader {
     options_.keep_days = number(names_.names[BackupField::keep_days] = "BACKUP_DAYS_TO_RETAIN");
     const auto* from_replica = find("WALG_BACKUP_FROM_REPLICA");
     options_.from_replica = from_replica != nullptr && flag_of(*from_replica).value_or(false);
+  }
+
+  void read_tool_options() {
+    std::istringstream words(field(BackupField::tool_options, "BACKUP_OPTIONS"));
+    for (std::string word; words >> word;) {
+      const auto equals = word.find('=');
+      if (equals == word.npos)
+        return error("BACKUP_OPTIONS", "must be a list of NAME=VALUE, separated by spaces");
+      options_.tool_options[word.substr(0, equals)] = word.substr(equals + 1);
+    }
   }
 
   void add_archiving_rows(const std::string& variable) {

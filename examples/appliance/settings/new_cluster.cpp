@@ -126,6 +126,15 @@ void set_standby_cluster(Draft& draft) {
     draft.set(section + "primary_slot_name", *slot, "STANDBY_PRIMARY_SLOT_NAME");
 }
 
+// DROP DATABASE marks its database as invalid before it commits.
+constexpr const char* refuse_dropped_databases = R"(DO $$ DECLARE names text := (
+  SELECT string_agg(quote_ident(datname), ', ') FROM pg_database WHERE datconnlimit = -2);
+BEGIN IF names IS NOT NULL THEN
+  RAISE 'the clone lacks %, because it has replayed the start of DROP DATABASE', names
+    USING HINT = 'Choose a time before that statement; with wal-g, also before the commit that precedes it.';
+END IF; END $$;
+)";
+
 void set_roles(Draft& draft) {
   std::string sql;
   std::string_view wanted_by;
@@ -158,11 +167,18 @@ void set_roles(Draft& draft) {
     for (const char* name : {"PGUSER_APP", "PGDATABASE_APP"})
       if (draft.given(name) != nullptr) draft.error(name, "has no effect without PGPASSWORD_APP");
   }
+  for (const char* key : {"bootstrap.post_bootstrap", "bootstrap.post_init"}) {
+    if (draft.find(key) == nullptr) continue;
+    if (!sql.empty())
+      draft.error(wanted_by,
+                  fmt::format("can't be used together with {}; create the role there", key));
+    return;
+  }
+  if (draft.find("bootstrap.clone.time") != nullptr) {
+    sql.insert(0, refuse_dropped_databases);
+    if (wanted_by.empty()) wanted_by = "CLONE_TARGET_TIME";
+  }
   if (sql.empty()) return;
-  for (const char* key : {"bootstrap.post_bootstrap", "bootstrap.post_init"})
-    if (draft.find(key) != nullptr)
-      return draft.error(wanted_by,
-                         fmt::format("can't be used together with {}; create the role there", key));
   // Keep the passwords in these statements out of the server's log.
   draft.out.roles_sql =
       "SET log_statement = 'none';\nSET log_min_duration_statement = -1;\n"
