@@ -297,14 +297,26 @@ void add_upgrade(Builder& make) {
                         "Move the cluster to a newer major version of PostgreSQL",
                         "  spiloctl upgrade --to 18 --check   find problems, without an outage\n"
                         "  spiloctl upgrade --to 18           or follow the upgrade that runs\n"
+                        "  spiloctl upgrade --to 18 --keep n3 then --finalize, or --rollback\n"
                         "  spiloctl upgrade --abort\n",
                         upgrade_cluster);
   make.cluster(sub);
   auto* to = sub.add_option("--to", v.to, "the new version; install it on each node first")
                  ->type_name("VERSION");
   auto* check = sub.add_flag("--check", v.check, "only run the checks, which change nothing");
-  sub.add_flag("--abort", v.abort, "roll back to the old version, unless the new one has run")
-      ->excludes(to, check);
+  auto* abort =
+      sub.add_flag("--abort", v.abort, "roll back to the old version, unless the new one has run")
+          ->excludes(to, check);
+  sub.add_option("--keep", v.keep, "leave this replica on the old version, as a way back")
+      ->type_name("MEMBER")
+      ->check([](const std::string& name) { return name.empty() ? "name a replica" : ""; })
+      ->needs(to);
+  auto* rollback = sub.add_flag("--rollback",
+                                v.rollback,
+                                "return to the kept member, and lose all commits since the upgrade")
+                       ->excludes(to, check, abort);
+  sub.add_flag("--finalize", v.finalize, "give up the way back, and upgrade the kept member")
+      ->excludes(to, check, abort, rollback);
   make.force(sub);
   make.timeout(sub, "how long to wait for the outcome (no limit); the upgrade continues");
 }

@@ -66,6 +66,9 @@ struct VerbOptions {
   std::string to;
   bool check = false;
   bool abort = false;
+  std::string keep;
+  bool rollback = false;
+  bool finalize = false;
   // Options of the command `doctor`.
   std::vector<std::string> accepted;
   // Options of the command `lock`.

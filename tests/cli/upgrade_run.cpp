@@ -148,6 +148,83 @@ TEST_CASE_FIXTURE(PlayedAgents, "list and why show an upgrade, which prevents a 
   CHECK_FALSE(has(ctl({"list"}).out, "upgrad"));
 }
 
+TEST_CASE_FIXTURE(PlayedAgents, "upgrade --keep refuses a member that is no safe way back") {
+  const auto refuses = [&](const char* member, const char* cause) {
+    const auto ran = ctl({"upgrade", "--to", "18", "--keep", member, "--force"});
+    CHECK(ran.code == 3);
+    CHECK_MESSAGE(has(ran.out + ran.err, cause), ran.out, ran.err);
+  };
+  const auto tagged = [](const std::string& tag) {
+    return R"({"tags":{")" + tag + R"(":true},)" + upgradable_member(false).substr(1);
+  };
+  refuses("n1", "it is the leader");
+  refuses("n9", "no running member has this name");
+  put("config",
+      R"({"synchronous_mode":"quorum","synchronous_mode_strict":true,)"
+      R"("synchronous_node_count":2})");
+  refuses("n3", "strict synchronous mode needs 2");
+  put("config", R"({"synchronous_mode":"quorum","synchronous_mode_strict":true})");
+  put("members/n2", tagged("nosync"));
+  refuses("n3", "strict synchronous mode needs 1");
+  put("members/n2", tagged("nofailover"));
+  refuses("n2", "forbid it to lead");
+  put("members/n2", R"({"can_upgrade":true,"state":"running","replication_state":"streaming"})");
+  refuses("n3", "n2 runs an earlier libspilo");
+  CHECK(ctl({"upgrade", "--to", "18", "--keep", ""}).code == 2);
+  CHECK(has(ctl({"upgrade", "--rollback"}).err, "only a backup leads back"));
+  CHECK(ctl({"upgrade", "--finalize"}).code == 3);
+  CHECK_FALSE(get("upgrade").has_value());
+}
+
+struct KeptMember : PlayedAgents {
+  KeptMember() {
+    REQUIRE(ctl({"upgrade", "--to", "18", "--keep", "n3", "--force", "--timeout", "0.2"}).code ==
+            5);
+    reach(Phase::done);
+    put("members/n3", kept_member_key);
+  }
+  void await_rollback() {
+    REQUIRE(wait_until([&] { return record().rolls_back(); }, std::chrono::seconds(120)));
+  }
+};
+
+TEST_CASE_FIXTURE(KeptMember, "a rollback names its loss first, and can be aborted and followed") {
+  CHECK(has(ctl({"list"}).out, "n3 is kept on version 15"));
+  const auto declined = ctl({"upgrade", "--rollback"}, "n\n");
+  CHECK(has(declined.err, "gives up every commit of PostgreSQL 18"));
+  CHECK(record().phase() == Phase::done);
+
+  auto aborted = start({"upgrade", "--rollback"}, "y\n");
+  await_rollback();
+  CHECK(ctl({"upgrade", "--finalize", "--force"}).code == 3);
+  CHECK(ctl({"upgrade", "--abort", "--force"}).code == 0);
+  CHECK(aborted.wait().code == 4);
+  CHECK(record().has_way_back());
+
+  CHECK(ctl({"upgrade", "--rollback", "--force", "--timeout", "0.2"}).code == 5);
+  auto again = start({"upgrade", "--rollback"});
+  amend(entering(Phase::rollback_stop));
+  amend(entering(Phase::rolled_back));
+  CHECK(get("initialize") == "555");
+  put("members/n3", upgradable_member(true));
+  put("leader", "n3");
+  const auto ran = again.wait();
+  CHECK(ran.code == 0);
+  CHECK(has(ran.out, "rolled back to PostgreSQL 15, and n3 leads"));
+}
+
+TEST_CASE_FIXTURE(KeptMember, "only a finalized upgrade lets the next one begin") {
+  CHECK(ctl({"upgrade", "--to", "19", "--force"}).code == 3);
+  erase("members/n3");
+  CHECK(has(ctl({"upgrade", "--rollback", "--force"}).err, "start its agent"));
+  CHECK(ctl({"upgrade", "--finalize"}, "n\n").code == 1);
+  CHECK(ctl({"upgrade", "--finalize"}, "y\n").code == 0);
+  CHECK(ctl({"upgrade", "--finalize"}).code == 0);
+  CHECK_FALSE(has(ctl({"list"}).out, "kept"));
+  CHECK(ctl({"upgrade", "--to", "18", "--keep", "n2", "--force"}).code == 3);
+  CHECK(ctl({"upgrade", "--to", "19", "--force", "--timeout", "0.2"}).code == 5);
+}
+
 TEST_CASE("upgrade survives a lost answer to its write, and an outage of the store") {
   std::map<std::string, std::string> keys = {
       {"initialize", "555"}, {"leader", "n1"}, {"members/n1", upgradable_member(true)}};

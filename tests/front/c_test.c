@@ -218,6 +218,10 @@ static void client_shows_the_cluster(void) {
   REFUSED(spilo_client_upgrade(client, 99, NULL, NULL, patience, &text, &error), "too new");
   FAILS(spilo_client_check_upgrade(client, 18, patience, &text, &error), SPILO_CONFLICT, "n1 runs");
   FAILS(spilo_client_abort_upgrade(client, patience, &error), SPILO_NOT_FOUND, "No upgrade");
+  FAILS(spilo_client_rollback_upgrade(client, SPILO_ACCEPT_LOSS, NULL, NULL, patience, &error),
+        SPILO_CONFLICT,
+        "no member is kept");
+  FAILS(spilo_client_finalize_upgrade(client, patience, &error), SPILO_CONFLICT, "no upgrade");
   spilo_client_close(client);
 }
 

@@ -174,8 +174,9 @@ major_upgrade(upgrade_debian etcd "FROM=15;LAYOUT=debian" upgrade upgrade_back)
 major_upgrade(upgrade_to_19 etcd "FROM=18;TO=19" upgrade)
 major_upgrade(upgrade_from_13 etcd "FROM=13;TO=14" upgrade)
 major_upgrade(backup_upgrade etcd "FROM=14;TO=15" backup_upgrade)  # the pgBackRest of Debian 12 knows no later version
+major_upgrade(backup_rollback etcd "FROM=14;TO=15" backup_rollback)
 major_upgrade(backup_refuses_upgrade sqlite "FROM=15;TO=18" backup_refuses_upgrade)
-foreach(name alone refused command_killed leader_lost aborted member_absent table_written)
+foreach(name alone refused command_killed leader_lost aborted member_absent table_written kept)
   major_upgrade(upgrade_${name} etcd FROM=15 upgrade_${name})
 endforeach()
 major_upgrade(upgrade_speed etcd "FROM=15;TMPDIR=/var/tmp" upgrade_speed)  # needs about 10 GB

@@ -24,6 +24,7 @@ CALLS: dict[str, tuple[Any, ...]] = {
     **dict.fromkeys(["abort_upgrade", "demote_cluster", "promote_cluster", "remove"], ()),
     **dict.fromkeys(["risks", "failover", "restart", "flush_restart", "reload", "reinit"], ("n1",)),
     **dict.fromkeys(["patch_config", "replace_config"], ({"ttl": 30},)),
+    **dict.fromkeys(["rollback_upgrade", "finalize_upgrade"], ()),
     **dict.fromkeys(["check_upgrade", "upgrade"], (18,)),
     "schedule_switchover": (LATER,),
     "schedule_restart": (LATER, "n1"),

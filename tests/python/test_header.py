@@ -17,6 +17,7 @@ SOURCES = "".join(path.read_text() for path in Path(spilo.__file__).parent.glob(
 # The package binds another function that can do all that these do.
 SUPERSEDED = {
     "spilo_client_switchover": "spilo_client_switchover_with",
+    "spilo_client_upgrade": "spilo_client_upgrade_keeping",
     "spilo_client_restart": "spilo_client_restart_with",
     "spilo_client_watch": "spilo_client_watch_into",
 }

@@ -219,6 +219,26 @@ TEST_CASE("rest api: unknown paths and methods") {
   CHECK(f.call("PATCH", "/restart", "{}").status() == 501);
 }
 
+TEST_CASE("rest api: a kept member leads back only with accept_loss") {
+  test::Upgradable<ApiFixture> f;
+  const auto post = [&](const char* body) { return f.call("POST", "/upgrade", body); };
+  for (const char* body : {R"({"to":18,"keep":""})",
+                           R"({"to":18,"rollback":true})",
+                           R"({"rollback":true,"finalize":true})"})
+    CHECK_MESSAGE(post(body).status() == 400, body);
+  CHECK(has(post(R"({"to":18,"keep":"n2"})").body(), R"("kept": "n2")"));
+  f.reach(upgrade::Phase::done);
+  f.put("members/n2", test::kept_member_key);
+
+  CHECK(has(post(R"({"rollback":true})").body(), "gives up every commit"));
+  CHECK(f.record().phase() == upgrade::Phase::done);
+  CHECK(post(R"({"rollback":true,"accept_loss":true})").status() == 202);
+  CHECK(post(R"({"finalize":true})").status() == 409);
+  CHECK(f.call("DELETE", "/upgrade").status() == 200);
+  CHECK(post(R"({"finalize":true})").status() == 200);
+  CHECK_FALSE(f.record().has_way_back());
+}
+
 TEST_CASE("rest api: an upgrade is begun, shown without its secret, and aborted") {
   test::Upgradable<ApiFixture> f;
   CHECK(f.call("GET", "/upgrade").body() == R"({"phase": "none"})");

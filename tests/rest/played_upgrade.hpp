@@ -9,9 +9,11 @@ namespace spilo::test {
 
 // The key of a member that can take part.
 inline std::string upgradable_member(bool leads) {
-  return std::string(R"({"can_upgrade":true,"state":"running",)") +
+  return std::string(R"({"can_upgrade":true,"sets_defaults":true,"state":"running",)") +
          (leads ? R"("role":"primary"})" : R"("role":"replica","replication_state":"streaming"})");
 }
+
+inline constexpr const char* kept_member_key = R"({"state":"kept","role":"replica","left":true})";
 
 // Enters `next` with the facts that the leader records. Each phase takes a second.
 inline upgrade::Change entering(upgrade::Phase next) {

@@ -28,9 +28,10 @@ spilo_router_story(failback_long zones failback_minutes=10)
 spilo_router_story(session_costs session_costs=2)
 set_tests_properties(router_session_costs PROPERTIES RUN_SERIAL TRUE)  # it measures throughput
 spilo_router_story(upgrade upgrade session_state)
+spilo_router_story(upgrade_kept upgrade_kept)
 spilo_router_story(recipes drivers=5 migration recipes throughput=5)
 
 add_test(NAME router_demo COMMAND ${CMAKE_SOURCE_DIR}/examples/router/demo.sh --build ${CMAKE_BINARY_DIR})
 set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900)
-spilo_long(router_sessions_long router_session_costs router_failback_long
+spilo_long(router_upgrade_kept router_sessions_long router_session_costs router_failback_long
   router_newest_long router_planned router_faults router_upgrade router_recipes router_demo)

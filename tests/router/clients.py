@@ -70,11 +70,12 @@ class Client(threading.Thread):
             self.began = time.time()
 
 
-def lost_rows(writers: list[Client]) -> int:
+def lost_rows(writers: list[Client], first: float, last: float) -> int:
+    """Counts the missing rows among those that were committed between these times."""
     cursor = psycopg2.connect(writers[0].address).cursor()
     cursor.execute(
         "SELECT unnest(%s::bigint[]) EXCEPT TABLE ledger",
-        [[number for client in writers for number in list(client.commits)]],
+        [[row for one in writers for row, at in list(one.commits.items()) if first <= at < last]],
     )
     return int(cursor.rowcount)
 
@@ -91,7 +92,10 @@ def judge(
 
     times = sorted(at for client in direct for at in list(client.commits.values()))
     outage = max((b - a for a, b in zip(times, times[1:])), default=0)
-    longest, lost = max(client.longest for client in writers), lost_rows(writers)
+    longest = max(client.longest for client in writers)
+    rolled_back = options.given_up.exists()
+    named, began, ended = map(float, options.given_up.read_text().split() if rolled_back else "000")
+    lost = lost_rows(writers, 0, named) + lost_rows(writers, ended, float("inf"))
     print(
         f"{options.title}: errors {sum(len(client.errors) for client in writers)} (reads {sum(len(client.errors) for client in readers)}), "
         f"longest wait {longest:.2f} s, direct outage {outage:.2f} s, lost {lost} of {sum(len(client.commits) for client in writers)} rows"
@@ -108,6 +112,9 @@ def judge(
         problems.append("a session has lost its state")
     if lost:
         problems.append("acknowledged rows are lost")
+    given_up = sum(named <= at < began for one in writers for at in list(one.commits.values()))
+    if rolled_back and not 0 < given_up == lost_rows(writers, named, began):
+        problems.append("the rollback has not given up the commits that it has named")
     if longest > outage + options.margin:
         problems.append(f"the wait exceeds the direct outage by more than {options.margin} s")
     return problems
@@ -123,6 +130,12 @@ def main() -> None:
         type=pathlib.Path,
         required=True,
         help="is created when the load runs; transactions that began before the time in this file may fail",
+    )
+    parser.add_argument(
+        "--given-up",
+        type=pathlib.Path,
+        required=True,
+        help="after a rollback, this file has the time that it named, its begin and its end",
     )
     parser.add_argument("--margin", type=float, default=float("inf"))
     parser.add_argument("--sessions-end", action="store_true", help="as after a crash")

@@ -29,6 +29,28 @@ step_upgrade() {
   need both is_version_18
 }
 
+upgrade_there_and_back() {
+  local from began
+  need ctl upgrade --to 18 --keep "$1" --force
+  need both is_version_18
+  began=$(date +%s.%N)
+  need ctl upgrade --rollback --force
+  from=$(sed -n 's/.*: all from \([^ ]*\) until .*/\1/p' "$WORK/spiloctl.log")
+  need test -n "$from"
+  echo "$(date -d "$from" +%s.%N) $began $(date +%s.%N)" >"$WORK/given-up"
+  soon is_healthy
+  need ctl upgrade --to 18 --keep "$2" --force
+  need ctl upgrade --finalize --force
+  soon is_healthy
+}
+step_upgrade_kept() {
+  local node standbys=()
+  for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || standbys+=("$node"); done
+  under_load inf upgrade_there_and_back "${standbys[@]}"
+  need both is_version_18
+  rm "$WORK/given-up"
+}
+
 has_session() { is 1 sql "$LEADER" "SELECT count(*) FROM pg_stat_activity WHERE application_name = '$1' AND wait_event = 'PgSleep'"; }
 end_session() { need is t sql "$LEADER" "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '$1'"; }
 start_session() { # start_session NAME CONNINFO [PSQL_OPTION…]: the session then stays in a query

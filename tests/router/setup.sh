@@ -120,7 +120,7 @@ under_load() {
   local load
   rm -f "$WORK/noticed"
   helper clients "$here/clients.py" "$step" --routers 127.0.0.{1,2} --nodes 10.77.0.1{1,2,3} --noticed "$WORK/noticed" ${STRICT:+--margin "$1"} \
-    ${SESSIONS_END:+--sessions-end}
+    ${SESSIONS_END:+--sessions-end} --given-up "$WORK/given-up"
   load=$HELPER
   wait_for 100 test -s "$WORK/noticed" || die "the clients do not start: $(<"$WORK/clients.log")"
   need "${@:2}"

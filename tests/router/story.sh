@@ -12,7 +12,7 @@ shift 2
 source "$here/../support/install.sh"
 skip() { echo "skipped: $*"; exit 77; }
 [ -x "$pgbouncer_root/usr/sbin/pgbouncer" ] || skip "PgBouncer 1.24 is missing; tests/run.sh --full unpacks it"
-if [[ " $* " = *" upgrade "* ]]; then
+if [[ " $* " = *" upgrade"* ]]; then
   { install_postgres_major 15 && install_postgres_major 18; } || skip "PostgreSQL 15 or 18 is missing"
   PG_BIN=$majors_root/15/bin
 fi

@@ -147,6 +147,18 @@ struct UpgradeOptions {
   std::function<void(const HandoverPhase&)> on_phase = {};
   /// After this time the call gives Code::ambiguous, and the upgrade goes on.
   TimeLimit limit = std::chrono::hours(1);
+  /// This replica stays on the old version until finalize_upgrade() or rollback_upgrade().
+  std::string keep = {};
+};
+
+/// Options of Client::rollback_upgrade().
+struct RollbackOptions {
+  /// Without it the call changes nothing. Its Code::conflict says which commits would be lost.
+  bool accept_loss = false;
+  /// Gets each phase as in UpgradeOptions.
+  std::function<void(const HandoverPhase&)> on_phase = {};
+  /// After this time the call gives Code::ambiguous, and the rollback goes on.
+  TimeLimit limit = std::chrono::minutes(10);
 };
 
 /// A completed major upgrade.
@@ -460,6 +472,11 @@ class Client {
   /// "start", the commits of its new primary are lost. Code::not_found: no upgrade runs.
   /// Code::conflict: it is too late.
   Expected<void> abort_upgrade(TimeLimit limit = to_change) const;
+  /// Returns to the kept member, gives up all commits since the upgrade, and waits until that member
+  /// leads. A repeated call follows the same rollback. Code::command_failed: the new version stays.
+  Expected<void> rollback_upgrade(const RollbackOptions& options = {}) const;
+  /// Gives up the way back. The kept member then gets a full copy of the new version.
+  Expected<void> finalize_upgrade(TimeLimit limit = to_change) const;
 
   /// Restarts the replicas one by one, switches over, and waits until all members stream again. If
   /// the cluster is degraded, it gives Code::conflict before the first step, and Code::command_failed

@@ -217,6 +217,25 @@ int spilo_client_upgrade(spilo_client* client,
                          char** error);
 /// Makes the running upgrade go back to the old version.
 int spilo_client_abort_upgrade(spilo_client* client, int64_t limit_ms, char** error);
+/// Like spilo_client_upgrade(), but leaves the replica `keep` on the old version. It can be null.
+int spilo_client_upgrade_keeping(spilo_client* client,
+                                 int to,
+                                 const char* keep,
+                                 spilo_on_phase on_phase,
+                                 void* context,
+                                 int64_t limit_ms,
+                                 char** notes,
+                                 char** error);
+/// Returns to the kept replica. Without #SPILO_ACCEPT_LOSS in `flags` it changes nothing, and
+/// `*error` says which commits would be lost. `on_phase` can be null.
+int spilo_client_rollback_upgrade(spilo_client* client,
+                                  unsigned flags,
+                                  spilo_on_phase on_phase,
+                                  void* context,
+                                  int64_t limit_ms,
+                                  char** error);
+/// Gives up the way back to the kept replica.
+int spilo_client_finalize_upgrade(spilo_client* client, int64_t limit_ms, char** error);
 /// @}
 
 /// \name Client: cancellation, and further operations

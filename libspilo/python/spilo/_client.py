@@ -301,13 +301,37 @@ class Client(Caller):
         return self._read(c.client_check_upgrade, to, timeout=timeout)
 
     def upgrade(
-        self, to: int, *, on_phase: OnPhase | None = None, timeout: float | None = 3600
+        self,
+        to: int,
+        *,
+        keep: str | None = None,
+        on_phase: OnPhase | None = None,
+        timeout: float | None = 3600,
     ) -> tuple[str, ...]:
         """Upgrades the cluster to a major version, or follows the running upgrade to that version.
 
+        The replica `keep` stays on the old version until finalize_upgrade() or rollback_upgrade().
         Returns notes on what was lost, or must be done by hand.
         """
-        return self._change(c.client_upgrade, to, on_phase=on_phase, timeout=timeout)
+        return self._change(c.client_upgrade_keeping, to, keep, on_phase=on_phase, timeout=timeout)
+
+    def rollback_upgrade(
+        self,
+        *,
+        accept_loss: bool = False,
+        on_phase: OnPhase | None = None,
+        timeout: float | None = 600,
+    ) -> None:
+        """Returns to the kept replica, and gives up all commits since the upgrade.
+
+        Without `accept_loss`, the call raises a ConflictError that names these commits.
+        """
+        flags = _flag(c.ACCEPT_LOSS, accept_loss)
+        self._change(c.client_rollback_upgrade, flags, on_phase=on_phase, timeout=timeout)
+
+    def finalize_upgrade(self, *, timeout: float | None = 30) -> None:
+        """Gives up the way back. The kept replica then gets a full copy of the new version."""
+        self._change(c.client_finalize_upgrade, timeout=timeout)
 
     def abort_upgrade(self, *, timeout: float | None = 30) -> None:
         """Makes the running upgrade go back to the old version."""

@@ -364,8 +364,22 @@ int spilo_client_upgrade(spilo_client* client,
                          int64_t limit_ms,
                          char** notes,
                          char** error) {
+  return spilo_client_upgrade_keeping(
+      client, to, nullptr, on_phase, context, limit_ms, notes, error);
+}
+
+int spilo_client_upgrade_keeping(spilo_client* client,
+                                 int to,
+                                 const char* keep,
+                                 spilo_on_phase on_phase,
+                                 void* context,
+                                 int64_t limit_ms,
+                                 char** notes,
+                                 char** error) {
   const auto upgrade = [&] {
-    const UpgradeOptions options{phase_callback(on_phase, context), TimeLimit(limit_ms)};
+    const UpgradeOptions options{.on_phase = phase_callback(on_phase, context),
+                                 .limit = TimeLimit(limit_ms),
+                                 .keep = keep == nullptr ? "" : keep};
     give_text(notes, as_lines(value_of(given(client, "client")->upgrade(to, options)).notes));
   };
   return guarded(error, upgrade, notes);
@@ -374,6 +388,24 @@ int spilo_client_upgrade(spilo_client* client,
 int spilo_client_abort_upgrade(spilo_client* client, int64_t limit_ms, char** error) {
   return guarded(error,
                  [&] { value_of(given(client, "client")->abort_upgrade(TimeLimit(limit_ms))); });
+}
+
+int spilo_client_rollback_upgrade(spilo_client* client,
+                                  unsigned flags,
+                                  spilo_on_phase on_phase,
+                                  void* context,
+                                  int64_t limit_ms,
+                                  char** error) {
+  return guarded(error, [&] {
+    const RollbackOptions options{
+        (flags & SPILO_ACCEPT_LOSS) != 0, phase_callback(on_phase, context), TimeLimit(limit_ms)};
+    value_of(given(client, "client")->rollback_upgrade(options));
+  });
+}
+
+int spilo_client_finalize_upgrade(spilo_client* client, int64_t limit_ms, char** error) {
+  return guarded(error,
+                 [&] { value_of(given(client, "client")->finalize_upgrade(TimeLimit(limit_ms))); });
 }
 
 }  // extern "C"

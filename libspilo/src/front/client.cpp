@@ -105,8 +105,13 @@ Expected<std::vector<std::string>> change_config(ClientCall& call, const json::V
                           *refusal));
 }
 
-Expected<UpgradeResult> change_version(ClientCall& call, int to, bool only_check) {
-  auto report = control::MajorUpgrade(call.cluster, to).run(call.picture.view, only_check);
+Expected<UpgradeResult> change_version(ClientCall& call,
+                                       int to,
+                                       bool only_check,
+                                       const std::string& keep = {}) {
+  control::MajorUpgrade order(call.cluster, to);
+  order.keep(keep);
+  auto report = order.run(call.picture.view, only_check);
   const auto& record = report.record;
   if (report.code == control::Exit::done)
     return UpgradeResult{control::notes_of(record),
@@ -211,13 +216,31 @@ Expected<std::vector<std::string>> Client::check_upgrade(int to, TimeLimit limit
 Expected<UpgradeResult> Client::upgrade(int to, const UpgradeOptions& options) const {
   return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
     call.on_phase = options.on_phase;
-    return change_version(call, to, false);
+    return change_version(call, to, false, options.keep);
   });
 }
 
 Expected<void> Client::abort_upgrade(TimeLimit limit) const {
   return call_cluster(*impl_, limit, [](ClientCall& call) {
     return front::outcome_of(control::abort_upgrade(call.cluster, call.picture.view));
+  });
+}
+
+Expected<void> Client::rollback_upgrade(const RollbackOptions& options) const {
+  return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
+    call.on_phase = options.on_phase;
+    call.cluster.store();  // throws Stop without a store
+    const auto& view = call.picture.view;
+    if (const auto loss = control::loss_of_rollback(view); !loss.empty() && !options.accept_loss)
+      throw control::Stop(control::Exit::refused, loss + " To agree, set accept_loss.");
+    control::MajorUpgrade order(call.cluster, upgrade::parse_record(view.upgrade).to);
+    return front::outcome_of(order.roll_back(view));
+  });
+}
+
+Expected<void> Client::finalize_upgrade(TimeLimit limit) const {
+  return call_cluster(*impl_, limit, [](ClientCall& call) {
+    return front::outcome_of(control::finalize_upgrade(call.cluster));
   });
 }
 

@@ -108,8 +108,8 @@ json::Value cluster_document(const ClusterView& view, const Scope& scope, Docume
     if (!view.failover.candidate.empty()) scheduled.set("to", view.failover.candidate.str());
     document.set("scheduled_switchover", std::move(scheduled));
   }
-  if (const auto record = upgrade::parse_record(view.upgrade); record.runs())
-    document.set("upgrade", upgrade::describe(record, view));
+  if (auto now = upgrade::describe(upgrade::parse_record(view.upgrade), view); !now.empty())
+    document.set("upgrade", std::move(now));
   if (const auto fallback = zone_fallback(view); !fallback.empty())
     document.set("zone_problem", fallback);
   document.set("scope", scope.str());

@@ -36,6 +36,7 @@ inline constexpr Check too_few_slots{"too-few-slots"};
 inline constexpr Check no_free_slot{"no-free-slot", Level::advice};
 inline constexpr Check silence_timeout{"silence-timeout", Level::advice};
 inline constexpr Check paused{"paused"};
+inline constexpr Check upgrade_open{"upgrade-open", Level::advice};
 inline constexpr Check fsync{"fsync"};
 inline constexpr Check full_page_writes{"full-page-writes"};
 

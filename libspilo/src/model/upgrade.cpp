@@ -6,6 +6,8 @@
 #include <array>
 
 #include "codec_fields.hpp"
+#include "replication_defaults.hpp"
+#include "zones.hpp"
 
 namespace spilo::upgrade {
 namespace {
@@ -14,7 +16,7 @@ struct PhaseWords {
   std::string_view name;
   std::string_view meaning;
 };
-constexpr std::array<PhaseWords, 11> phase_words = {{
+constexpr std::array<PhaseWords, 14> phase_words = {{
     {"none", "there was no upgrade"},
     {"check", "checking each member"},
     {"stop", "stopping the primary"},
@@ -26,8 +28,11 @@ constexpr std::array<PhaseWords, 11> phase_words = {{
     {"checked", "the checks are complete"},
     {"refused", "the upgrade was refused"},
     {"undone", "the cluster has gone back to the old version"},
+    {"rollback_check", "checking the kept member"},
+    {"rollback_stop", "stopping the new version's primary"},
+    {"rolled_back", "the cluster has returned to the kept member's data"},
 }};
-constexpr std::array<std::string_view, 3> data_words = {"pending", "linked", "copied"};
+constexpr std::array<std::string_view, 4> data_words = {"pending", "linked", "copied", "kept"};
 
 const json::Array& items_in(const json::Value& object, std::string_view key) {
   static const json::Array none;
@@ -133,6 +138,12 @@ bool Record::replaced(const SystemId& data) const noexcept {
   return std::ranges::count(former, data) > 0;
 }
 
+bool Record::keeps(const NodeName& member) const {
+  const auto report = members.find(member);
+  return member == kept && report != members.end() && report->second.data == Report::Data::kept &&
+         (holds_replicas() || has_way_back());
+}
+
 Record parse_record(const json::Value& value) {
   Record out;
   for (const auto& step : items_in(value, "steps")) {
@@ -164,6 +175,8 @@ Record parse_record(const json::Value& value) {
   out.old_term = value.get_string("old_term");
   out.old_sync = value.get_string("old_sync");
   out.major = static_cast<int>(number("major"));
+  out.kept = NodeName(value.get_string("kept"));
+  out.stopped = static_cast<std::uint64_t>(number("stopped"));
   for (auto& id : texts_in(value, "former")) out.former.emplace_back(std::move(id));
   return out;
 }
@@ -175,6 +188,7 @@ json::Value shown(const Record& record) {
   out.set("id", record.id).set("to", record.to).set("from", record.from);
   out.set("only_check", record.only_check).set("leader", record.leader.str());
   if (!record.reason.empty()) out.set("reason", record.reason);
+  if (!record.kept.empty()) out.set("kept", record.kept.str());
   auto steps = json::Value::array();
   for (const auto& step : record.steps)
     steps.push(json::Value::object()
@@ -203,9 +217,11 @@ std::string dump_record(const Record& record) {
   for (const auto& id : record.former) former.push(id.str());
   out.set("former", std::move(former));
   // Each read of the store has this key, so it keeps only what is still needed.
+  if (record.runs() || record.has_way_back())
+    out.set("old_checkpoint", position_of(record.old_checkpoint));
+  if (record.stopped != 0) out.set("stopped", record.stopped);
   if (record.runs()) {
     out.set("slots", list_of(record.slots));
-    out.set("old_checkpoint", position_of(record.old_checkpoint));
     out.set("secret", record.secret).set("parts", record.parts);
     if (record.relations_changed) out.set("relations_changed", true);
   }
@@ -235,7 +251,83 @@ std::vector<std::string> obstacles(const ClusterView& view) {
   return out;
 }
 
+std::string obstacle_of_keeping(const NodeName& member, const ClusterView& view) {
+  if (member.empty() || !view.leader) return {};
+  const auto* kept = view.member(member);
+  const auto* leader = view.member(view.leader->holder);
+  const auto refusal = [&](std::string_view cause) {
+    return fmt::format("{} can't be kept: {}", member.str(), cause);
+  };
+  if (kept == nullptr) return refusal("no running member has this name. See `spiloctl list`");
+  if (kept == leader) return refusal("it is the leader. Name a replica");
+  if (kept->tags.nofailover) return refusal("its tags forbid it to lead. Name another replica");
+  // Release 0.4.0 knows no kept member.
+  for (const auto& one : view.members)
+    if (!one.sets_defaults)
+      return refusal(one.name.str() + " runs an earlier libspilo. Update its agent first");
+
+  const auto& config = view.config;
+  if (!config || !config->synchronous_mode || !config->synchronous_mode_strict || leader == nullptr)
+    return {};
+  const auto confirms = [&](const Member& one) {
+    return &one != leader && may_be_synchronous(one.tags, *config) &&
+           ZoneRule(*config, leader->zone).admits(one);
+  };
+  const auto needed = std::max(config->synchronous_node_count, 1);
+  if (!confirms(*kept) || std::ranges::count_if(view.members, confirms) > needed) return {};
+  return refusal(fmt::format(
+      "strict synchronous mode needs {} synchronous standby{} on the new version, and too few "
+      "other replicas can confirm commits. Add a replica first",
+      needed,
+      needed == 1 ? "" : "s"));
+}
+
+const Member* kept_member(const Record& record, const ClusterView& view) {
+  const auto key = std::ranges::find(view.left, record.kept, &Member::name);
+  return key != view.left.end() && key->state == kept_state ? &*key : nullptr;
+}
+
+std::string obstacle_of_rollback(const Record& record, const ClusterView& view) {
+  if (!record.has_way_back())
+    return record.goes_forward() && record.phase() != Phase::finish
+               ? "the new version has not run yet: use `spiloctl upgrade --abort`"
+               : "no member is kept on an old version, so only a backup leads back";
+  if (view.config && view.config->pause) return "the cluster is paused: run `spiloctl resume`";
+  if (view.config && view.config->standby_cluster)
+    return "the cluster follows another site now: run `spiloctl upgrade --finalize`";
+  const auto* kept = kept_member(record, view);
+  if (kept == nullptr)
+    return fmt::format("{} does not report the data of PostgreSQL {}: start its agent",
+                       record.kept.str(),
+                       record.from);
+  if (kept->tags.nofailover)
+    return fmt::format("the tags of {} forbid it to lead: change them, and restart its agent",
+                       record.kept.str());
+  return {};
+}
+
+std::string loss_of_rollback(const Record& record, const ClusterView& view) {
+  const auto start = std::ranges::find(record.steps, Phase::start, &Step::phase);
+  const auto first = record.new_checkpoint.lsn;
+  const auto last = std::max(first, view.status.optime);
+  auto out = fmt::format(
+      "A rollback gives up every commit of PostgreSQL {}: all from {} until its primary has "
+      "stopped. So far these are {} kB of WAL, from {} to {}. All earlier commits stay.\n"
+      "{} then leads with PostgreSQL {}, and the other members get a base backup.",
+      record.to,
+      codec::dump_wall_time(start == record.steps.end() ? WallTime{} : start->began),
+      (to_int(last) - to_int(first)) / 1024,
+      spilo::to_text(first),
+      spilo::to_text(last),
+      record.kept.str(),
+      record.from);
+  if (view.config && view.config->synchronous_mode && view.config->synchronous_mode_strict)
+    out += " In strict synchronous mode, commits wait until the first of them streams.";
+  return out;
+}
+
 bool is_abandoned(const Record& record, const ClusterView& view) {
+  if (record.rolls_back()) return kept_member(record, view) == nullptr;
   if (!record.runs() || record.phase() == Phase::finish) return false;
   if (view.leader && view.leader->holder == record.leader) return false;
   // The leader needs another grant before it starts the new version.
@@ -262,6 +354,16 @@ bool needs_resume(const Record& record, const ClusterView& view) {
   return record.stops_writes() && view.config && view.config->pause;
 }
 
+std::string describe_choice(const Record& record, const ClusterView& view) {
+  return fmt::format(
+      "the upgrade to PostgreSQL {} is open: {} is kept on version {}{}. End the choice with "
+      "`spiloctl upgrade --finalize` or `--rollback`",
+      record.to,
+      record.kept.str(),
+      record.from,
+      kept_member(record, view) == nullptr ? ", but does not report these data now" : "");
+}
+
 }  // namespace
 
 bool needs_operator(const Record& record, const ClusterView& view) {
@@ -269,7 +371,7 @@ bool needs_operator(const Record& record, const ClusterView& view) {
 }
 
 std::string describe(const Record& record, const ClusterView& view) {
-  if (!record.runs()) return {};
+  if (!record.runs()) return record.has_way_back() ? describe_choice(record, view) : "";
   if (needs_abort(record, view))
     return fmt::format(
         "the upgrade to PostgreSQL {0} waits for {1}, whose new primary may have accepted writes. "
@@ -281,6 +383,11 @@ std::string describe(const Record& record, const ClusterView& view) {
     return fmt::format(
         "the upgrade to PostgreSQL {} needs a cluster that is not paused: run `spiloctl resume`",
         record.to);
+  if (record.rolls_back())
+    return fmt::format("rolling back to PostgreSQL {}: {}{}",
+                       record.from,
+                       meaning_of(record.phase()),
+                       view.leader ? "" : ". No node leads, so its last lease must expire first");
   return fmt::format("{} PostgreSQL {}: {}",
                      record.only_check ? "preparing an upgrade to" : "upgrading to",
                      record.to,

@@ -155,8 +155,9 @@ constexpr std::array table = {
           "upgrade",
           Action::begin_upgrade,
           authorised,
-          "begins an upgrade `to` a major version, or only its `check`",
-          "202, 400, 409, 422, 503"},
+          "begins an upgrade `to` a major version, or only its `check`; `keep` names a member. "
+          "Ends the choice with `finalize`, or with `rollback` and `accept_loss`",
+          "200, 202, 400, 409, 422, 503"},
     Route{
         "DELETE", "upgrade", Action::abort_upgrade, authorised, "aborts it", "200, 404, 409, 503"},
     Route{"POST",

@@ -13,10 +13,19 @@ namespace {
 
 // Refuses unknown keys, because a misspelt `check` would start a real upgrade.
 std::string problem_of_order(const json::Value& order) {
+  const bool rollback = order.get_bool("rollback");
+  const bool finalize = order.get_bool("finalize");
   for (const auto& [key, value] : *order.as_object()) {
-    if (key != "to" && key != "check") return "the only keys of an upgrade are to and check";
-    if (key == "check" && !value.is_bool()) return "check must be true or false";
+    if (rollback && key != "rollback" && key != "accept_loss")
+      return "the only keys of a rollback are rollback and accept_loss";
+    if (finalize && key != "finalize") return "finalize must be the only key";
+    if (!rollback && !finalize && key != "to" && key != "check" && key != "keep")
+      return "the only keys of an upgrade are to, check and keep";
+    if (key == "keep" && (!value.is_string() || value.scalar_text().empty()))
+      return "keep must be the name of a replica";
+    if (key != "to" && key != "keep" && !value.is_bool()) return key + " must be true or false";
   }
+  if (rollback || finalize) return {};
   const auto to = order.get_int("to");
   return to && std::in_range<int>(*to) ? "" : "to must be a major version, as the number 18";
 }
@@ -29,6 +38,18 @@ net::HttpResponse record_reply(int status, const Result<upgrade::Record>& record
   if (is_certain(error)) return outcome_reply(Outcome(503, "nothing was changed: " + error.text()));
   return outcome_reply(Outcome(
       503, "status unknown, check with GET /upgrade: " + error.text(), ReplyCode::in_doubt));
+}
+
+// Without `accepts_loss` the error says which commits the rollback would give up.
+Async<upgrade::Record> order_rollback(ClusterStore& store, bool accepts_loss, TimePoint deadline) {
+  const auto view = co_await store.load(dcs::Freshness::linearizable, deadline);
+  if (view.has_error()) co_return view.error();
+  const auto record = upgrade::parse_record(view->upgrade);
+  if (accepts_loss) co_return co_await upgrade::roll_back(store, record.id, deadline);
+
+  auto why = upgrade::obstacle_of_rollback(record, *view);
+  if (why.empty()) why = upgrade::loss_of_rollback(record, *view) + " To agree, set accept_loss.";
+  co_return Error(errc::conflict, std::move(why));
 }
 
 }  // namespace
@@ -45,11 +66,22 @@ boost::asio::awaitable<net::HttpResponse> begin_upgrade(ClusterStore& store,
   if (body.refused()) co_return body.take_refusal();
   auto problem = problem_of_order(body.document());
   if (!problem.empty()) co_return text_reply(400, std::move(problem));
+  if (body.document().get_bool("finalize")) {
+    const auto ended = co_await upgrade::finalize(store, deadline);
+    co_return record_reply(200, ended);
+  }
+  if (body.document().get_bool("rollback")) {
+    const bool accepts_loss = body.document().get_bool("accept_loss");
+    const auto begun = co_await order_rollback(store, accepts_loss, deadline);
+    co_return record_reply(202, begun);
+  }
+
   const int to = static_cast<int>(*body.document().get_int("to"));
   problem = upgrade::problem_of_target(to);
   if (!problem.empty()) co_return text_reply(422, std::move(problem));
   const bool only_check = body.document().get_bool("check");
-  const auto record = co_await upgrade::begin(store, to, only_check, deadline);
+  const NodeName keep(body.document().get_string("keep"));
+  const auto record = co_await upgrade::begin(store, to, only_check, deadline, keep);
   co_return record_reply(202, record);
 }
 

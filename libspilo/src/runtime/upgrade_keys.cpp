@@ -23,6 +23,9 @@ void require_unchanged(dcs::Transaction& transaction, const char* key, dcs::Vers
 void change_to_new(Record& record, const ClusterView& view, dcs::Transaction& transaction) {
   transaction.put(keys::initialize, record.new_id.str());
   record.old_term = codec::dump_term(view.term);
+  // The kept member gives no promises, but the leader would not drop an agent that answers.
+  if (auto listed = view.failsafe; listed && listed->erase(record.kept) > 0)
+    transaction.put(keys::failsafe, codec::dump_failsafe(*listed));
   if (view.sync.version == dcs::Version{}) return;
   record.old_sync = codec::dump_sync(view.sync);
   auto sync = view.sync;
@@ -30,20 +33,19 @@ void change_to_new(Record& record, const ClusterView& view, dcs::Transaction& tr
   transaction.put(keys::sync, codec::dump_sync(sync));
 }
 
-// Takes back what the new primary may have written. The numbers of its grant and of its timeline
-// stay used.
-void change_to_old(Record& record, const ClusterView& view, dcs::Transaction& transaction) {
-  transaction.put(keys::initialize, record.old_id.str());
-  if (!record.old_sync.empty()) transaction.put(keys::sync, record.old_sync);
-  if (view.term.number == record.grant) return;
-  auto term = codec::parse_term(record.old_term);
-  term.number = record.grant = view.term.number;
-  term.reserved = std::max(view.term.reserved, record.new_checkpoint.timeline);
+// Takes back the positions that the new version has written. Its timeline numbers stay used.
+void rewind_positions(const Record& record,
+                      Term term,
+                      const ClusterView& view,
+                      dcs::Transaction& transaction) {
+  term.reserved =
+      std::max({view.term.reserved, view.term.timeline, record.new_checkpoint.timeline});
   term.keeps_timeline = true;
   transaction.put(keys::term, codec::dump_term(term));
   ClusterStatus status;
   status.optime = record.old_checkpoint.lsn;
   status.retain_slots = view.status.retain_slots;
+  status.paused = view.status.paused;
   transaction.put(keys::status, codec::dump_status(status));
   if (!view.history) return;
   auto history = *view.history;
@@ -51,6 +53,36 @@ void change_to_old(Record& record, const ClusterView& view, dcs::Transaction& tr
     return line.timeline >= record.old_checkpoint.timeline;
   });
   transaction.put(keys::history, codec::dump_history(history));
+}
+
+// Takes back what the new primary may have written. The number of its grant stays used.
+void change_to_old(Record& record, const ClusterView& view, dcs::Transaction& transaction) {
+  transaction.put(keys::initialize, record.old_id.str());
+  if (!record.old_sync.empty()) transaction.put(keys::sync, record.old_sync);
+  if (view.term.number == record.grant) return;
+  auto term = codec::parse_term(record.old_term);
+  term.number = record.grant = view.term.number;
+  rewind_positions(record, std::move(term), view, transaction);
+}
+
+// Leaves an ordinary election to the kept member. Unless the last leader has stopped its server,
+// `term` still shows its lease and its promises, so the election must rule that leader out.
+void change_to_kept(Record& record, const ClusterView& view, dcs::Transaction& transaction) {
+  transaction.put(keys::initialize, record.old_id.str());
+  if (view.leader) transaction.erase(keys::leader);
+  if (view.failover.requested()) transaction.put(keys::failover, "{}");
+  // A member that has missed the upgrade has old data, too, but can lack commits.
+  if (view.sync.version != dcs::Version{})
+    transaction.put(keys::sync,
+                    codec::dump_sync({.leader = view.term.holder, .voters = {record.kept}}));
+
+  auto term = view.term;
+  if (std::exchange(record.stopped, 0) == term.number) term.released = true;
+  term.system_id = record.old_id;
+  term.timeline = record.old_checkpoint.timeline;
+  term.lsn = term.end = Lsn{};
+  term.lsn_timeline = term.end_timeline = TimelineId{};
+  rewind_positions(record, std::move(term), view, transaction);
 }
 
 // Each change of the phase relies on the lock and its grant as they were read.
@@ -62,6 +94,7 @@ dcs::Transaction transaction_for(Record& record, Phase before, const ClusterView
     require_unchanged(out, keys::term, view.term.version);
     if (record.phase() == Phase::start) change_to_new(record, view, out);
     if (before == Phase::start && record.phase() == Phase::undone) change_to_old(record, view, out);
+    if (record.phase() == Phase::rolled_back) change_to_kept(record, view, out);
   }
   out.put(keys::upgrade, dump_record(record));
   return out;
@@ -87,6 +120,10 @@ Async<Record> apply(ClusterStore& store, Change change, TimePoint deadline) {
 
 Result<void> may_abort(const Record& record, const ClusterView& view) {
   if (!record.runs()) return Error(errc::not_found, "no upgrade runs");
+  if (record.phase() == Phase::finish && record.has_way_back())
+    return Error(errc::conflict,
+                 fmt::format("PostgreSQL {} has accepted writes: see `spiloctl upgrade --rollback`",
+                             record.to));
   if (record.phase() == Phase::finish)
     return Error(errc::conflict,
                  fmt::format("PostgreSQL {} has accepted writes, so only a backup leads back to {}",
@@ -112,9 +149,18 @@ std::string problem_of_target(int to) {
 
 void enter(Record& record, Phase phase) {
   record.steps.push_back({phase});
-  if (phase != Phase::finish) return;
-  record.major = record.to;
-  record.former.push_back(record.old_id);
+  if (phase == Phase::finish) {
+    record.major = record.to;
+    record.former.push_back(record.old_id);
+  } else if (phase == Phase::rolled_back) {
+    record.major = record.from;
+    std::ranges::replace(record.former, record.old_id, record.new_id);
+  }
+}
+
+void release_kept(Record& record) {
+  record.members[std::exchange(record.kept, NodeName())].data = Report::Data::copied;
+  record.reason.clear();
 }
 
 void call_off(Record& record, std::string reason) {
@@ -123,19 +169,30 @@ void call_off(Record& record, std::string reason) {
     reason.resize(std::min(reason.find_last_of(" \n", longest), longest));
     reason += " ... (the log of the leader has the rest)";
   }
+  if (record.rolls_back()) {
+    while (record.rolls_back()) record.steps.pop_back();
+    record.stopped = 0;
+    record.reason = "the rollback was called off: " + reason;
+    return;
+  }
   record.reason = std::move(reason);
   enter(record, record.phase() == Phase::check ? Phase::refused : Phase::undone);
 }
 
-Async<Record> begin(ClusterStore& store, int to, bool only_check, TimePoint deadline) {
+Async<Record> begin(
+    ClusterStore& store, int to, bool only_check, TimePoint deadline, NodeName keep) {
   if (auto problem = problem_of_target(to); !problem.empty())
     co_return Error(errc::invalid_argument, std::move(problem));
   const auto now = store.clock().wall_now();
   Change change = [=](Record& record, const ClusterView& view) -> Result<void> {
     if (record.runs()) return Error(errc::conflict, "an upgrade runs: " + describe(record, view));
+    if (record.has_way_back()) return Error(errc::conflict, describe(record, view));
     if (const auto found = obstacles(view); !found.empty())
       return Error(errc::conflict, fmt::format("{}", fmt::join(found, "\n")));
+    if (auto why = obstacle_of_keeping(keep, view); !why.empty())
+      return Error(errc::conflict, std::move(why));
     Record next;
+    next.kept = keep;
     next.id = fmt::format("{}-{}", now.time_since_epoch().count(), view.upgrade_version.count);
     next.to = to;
     next.only_check = only_check;
@@ -160,6 +217,35 @@ Async<Record> abort(ClusterStore& store, TimePoint deadline) {
     auto allowed = may_abort(record, view);
     if (allowed.has_value()) call_off(record, "an operator has aborted it");
     return allowed;
+  };
+  co_return co_await apply(store, std::move(change), deadline);
+}
+
+Async<Record> roll_back(ClusterStore& store, std::string id, TimePoint deadline) {
+  Change change = [&id](Record& record, const ClusterView& view) -> Result<void> {
+    if (record.id != id) return Error(errc::conflict, "another upgrade has begun meanwhile");
+    if (record.rolls_back() || record.phase() == Phase::rolled_back) return {};
+    if (auto why = obstacle_of_rollback(record, view); !why.empty())
+      return Error(errc::conflict, std::move(why));
+    record.reason.clear();
+    enter(record, Phase::rollback_check);
+    return {};
+  };
+  co_return co_await apply(store, std::move(change), deadline);
+}
+
+Async<Record> finalize(ClusterStore& store, TimePoint deadline) {
+  Change change = [](Record& record, const ClusterView& view) -> Result<void> {
+    if (record.phase() != Phase::finish && record.phase() != Phase::done)
+      return Error(errc::conflict,
+                   record.runs() ? "it is too early or too late. Now: " + describe(record, view)
+                                 : "no upgrade is open");
+    if (!record.has_way_back()) return {};
+    // The kept member may have the only data that are left.
+    if (!view.leader)
+      return Error(errc::conflict, "the new version has no leader: see `spiloctl why`");
+    release_kept(record);
+    return {};
   };
   co_return co_await apply(store, std::move(change), deadline);
 }

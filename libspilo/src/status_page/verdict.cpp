@@ -266,7 +266,7 @@ void add_lost_members(std::vector<Notice>& out, const ClusterView& view, const R
 }
 
 void add_upgrade(std::vector<Notice>& out, const upgrade::Record& record, const ClusterView& view) {
-  if (!record.runs()) return;
+  if (!record.runs() && !record.has_way_back()) return;
   out.push_back({upgrade::waits_for_operator(record, view) ? Level::critical : Level::note,
                  "Now: " + upgrade::describe(record, view)});
 }

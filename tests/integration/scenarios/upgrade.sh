@@ -241,11 +241,13 @@ scenario_upgrade_alone() {
   kept_its_files "$OLD"
 }
 
+# TABLES adds that many tables, in DATABASES databases.
 # Prints the times of an upgrade for each of the SIZES, in MB. It does not judge them, because they depend on the machine's load.
 scenario_upgrade_speed() {
   local node size line began streaming alone rows=()
   for size in ${SIZES:-200 2000}; do
     ARCHIVE_COMMAND=true upgrade_cluster "$size"
+    need "the tables are made" make_tables "${TABLES:-0}"
     need "pg_upgrade alone upgrades a copy" upgrade_a_copy
     line=$(($(timeline "$OLD") + 1))
     sync -f "$WORK"
@@ -264,10 +266,18 @@ scenario_upgrade_speed() {
     for node in "${NODES[@]}"; do kept_its_files "$node"; done
   done
   printf '%s\n' "${rows[@]}" | awk '
-    { printf "%d MB: write outage %d ms; pg_upgrade --link alone %d ms; difference %d ms; all replicas stream after %d ms\n", $1, $2, $4, $2 - $4, $3 }
+    { printf "%d MB: write outage %d ms; pg_upgrade --link --jobs alone %d ms; ratio %.2f; all replicas stream after %d ms\n", $1, $2, $4, $2 / $4, $3 }
     NR == 1 { split($0, first) }
     NR > 1 { printf "%d MB against %d MB: write outage x %.2f; pg_upgrade --link alone x %.2f; until all replicas stream x %.2f\n",
                $1, first[1], $2 / first[2], $4 / first[4], $3 / first[3] }'
+}
+make_tables() { # make_tables COUNT: each has a sequence, two indexes and a TOAST table
+  local n databases=${DATABASES:-1}
+  for ((n = 0; n < $1; n++)); do
+    ((n == 0 || n % ($1 / databases) != 0)) || printf 'create database d%s;\n\\c d%s\n' $n $n
+    echo "create table t$n (id serial primary key, note text); create index on t$n (note);
+      insert into t$n (note) values ('a row');"
+  done | PGOPTIONS='-c synchronous_commit=off' shop "$OLD" && sql "$OLD" checkpoint && settle
 }
 upgrade_a_copy() { # sets `alone` to the time of pg_upgrade in ms
   local copy=$WORK/$OLD/copy new=$WORK/pg/$TO/bin port start
@@ -281,7 +291,7 @@ upgrade_a_copy() { # sets `alone` to the time of pg_upgrade in ms
       as_user "$PG_BIN/pg_ctl" start -D old -t 600 -o "-p $port -k $copy -c listen_addresses=" &&
       as_user "$PG_BIN/pg_ctl" stop -D old -t 600 &&
       as_user "$new/initdb" -D new -U postgres --encoding=UTF8 --locale=C --data-checksums && sync -f . && start=$(now) &&
-      as_user "$new/pg_upgrade" --link -U postgres -b "$PG_BIN" -B "$new" -d old -D new -p "$port" -P "$port" &&
+      as_user "$new/pg_upgrade" --link --jobs "$(nproc)" -U postgres -b "$PG_BIN" -B "$new" -d old -D new -p "$port" -P "$port" &&
       echo $((($(now) - start) / 1000000))
   ) >"$WORK/copy.log" 2>&1 || { tail -n 20 "$WORK/copy.log"; return 1; }
   alone=$(tail -n 1 "$WORK/copy.log")

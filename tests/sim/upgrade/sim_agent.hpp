@@ -30,6 +30,7 @@ struct UpgradeSite {
   SimPhoneBook book;
   std::deque<UpgradeMachine> machines;
   bool synchronous = false;
+  bool failsafe = false;
   UpgradePlant plant = UpgradePlant::none;
 };
 
@@ -41,12 +42,13 @@ class UpgradingAgent {
     id.scope = site.scope;
     id.conn_url = "postgres://" + name() + ":5432/postgres";
     id.api_url = "http://" + name() + ":8008/patroni";
-    id.can_upgrade = true;
+    id.can_upgrade = id.sets_defaults = true;
     id.timing = Timing{.ttl = 10s, .loop_wait = 2s, .retry_timeout = 4s};
     id.bootstrap_dcs.set("ttl", 10)
         .set("loop_wait", 2)
         .set("retry_timeout", 4)
-        .set("failsafe_mode", false);
+        .set("failsafe_mode", site.failsafe);
+    id.bootstrap_dcs.set("synchronous_mode", false);
     if (site.synchronous)
       id.bootstrap_dcs.set("synchronous_mode", "quorum").set("synchronous_mode_strict", true);
 
@@ -54,6 +56,7 @@ class UpgradingAgent {
     line.node = machine.node;
     line.host = machine.server.host();
     line.status = [this] { return answer_probe(); };
+    line.failsafe = [this](std::string body) { return answer_failsafe(std::move(body)); };
     site.book.enter(name(), std::move(line));
     machine.agent_runs = true;
     boost::asio::co_spawn(executor_, live(), rethrow);
@@ -131,6 +134,15 @@ class UpgradingAgent {
     auto status = codec::parse_peer_status(config_.node->identity.node, json::dump(body));
     status.named = true;
     co_return status;
+  }
+
+  boost::asio::awaitable<FailsafeAnswer> answer_failsafe(std::string body) {
+    FailsafeAnswer given;
+    if (supervisor_ == nullptr) co_return given;
+    auto question = codec::parse_failsafe_question(*json::parse(body));
+    const auto reply = co_await supervisor_->hear_failsafe(std::move(question));
+    given.accepted = reply.has_value() && reply->first == 200;
+    co_return given;
   }
 
   UpgradeSite& site_;

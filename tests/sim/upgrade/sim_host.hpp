@@ -130,6 +130,8 @@ class SimUpgradeHost final : public node::UpgradeHost {
     co_return std::vector<std::string>();
   }
 
+  Async<void> prepare_rollback(upgrade::Record) override { return work(100ms); }
+
   Async<std::string> fetch_part(std::string, std::uint64_t, TimePoint) override {
     const auto done = co_await work(200ms);
     if (done.has_error()) co_return done.error();

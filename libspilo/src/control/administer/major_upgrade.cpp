@@ -19,8 +19,6 @@ using upgrade::Record;
 
 // An upgrade must not begin long after its order, when the store returns.
 constexpr Duration to_record_an_upgrade = 60s;
-// A store that has fallen silent reports no change either, so it is read at least this often.
-constexpr Duration upgrade_reads_after = 10s;
 
 std::vector<std::string> findings_of(const Record& record,
                                      std::vector<std::string> upgrade::Report::*kind) {
@@ -51,6 +49,11 @@ std::string text_of_success(const Record& record) {
     out += fmt::format("\nReplicas that have linked their data: {}", fmt::join(names, ", "));
   if (const auto names = replicas_of(record, false); !names.empty())
     out += fmt::format("\nReplicas that get a full copy: {}", fmt::join(names, ", "));
+  if (record.has_way_back())
+    out += fmt::format(
+        "\n{} is kept on PostgreSQL {} until `spiloctl upgrade --finalize` or `--rollback`.",
+        record.kept.str(),
+        record.from);
   if (std::ranges::any_of(record.members, [](const auto& one) { return one.second.grave > 0; }))
     out += "\nRead the notes: the first ones need your action.";
   return out + fmt::format("\nThe new primary was open {:.3f} s after the phase `stop` began.",
@@ -68,6 +71,8 @@ UpgradeReport end_of_run(const Record& record) {
       return report(Exit::done, "The checks have found no problem for " + what);
     return report(Exit::done, "The checks do not refuse " + what + ". Read the notes first");
   }
+  if (record.phase() == Phase::rolled_back)
+    return report(Exit::failed, "An operator has rolled the upgrade back");
   if (record.phase() == Phase::refused)
     return report(Exit::refused, "Upgrade refused, and nothing was changed: " + record.reason);
   return report(Exit::failed,
@@ -103,7 +108,8 @@ std::vector<std::string> notes_of(const Record& record) {
 std::vector<std::string> replicas_of(const Record& record, bool linked) {
   std::vector<std::string> out;
   for (const auto& [name, report] : record.members)
-    if (name != record.leader && (report.data == upgrade::Report::Data::linked) == linked)
+    if (name != record.leader && name != record.kept &&
+        (report.data == upgrade::Report::Data::linked) == linked)
       out.push_back(name.str());
   return out;
 }
@@ -129,7 +135,15 @@ UpgradeReport MajorUpgrade::run(const ClusterView& before, bool only_check) {
   until_ = caller_.in(limit_);
   const auto last = upgrade::parse_record(before.upgrade);
   // The command that follows an upgrade may come after its end.
-  if (last.to == to_ && last.phase() == Phase::done && before.initialize == last.new_id.str()) {
+  const bool is_done = last.phase() == Phase::done && before.initialize == last.new_id.str();
+  const bool follows = last.to == to_ && (is_done || (last.runs() && !last.only_check));
+  if (follows && !keep_.empty() && keep_ != last.kept)
+    return {{Exit::refused,
+             fmt::format("The upgrade to PostgreSQL {} has begun or ended already, and does not "
+                         "keep {}",
+                         to_,
+                         keep_.str())}};
+  if (last.to == to_ && is_done) {
     tell_findings(last);
     return {{Exit::done, fmt::format("The cluster runs PostgreSQL {} already", to_)}, last};
   }
@@ -149,7 +163,7 @@ UpgradeReport MajorUpgrade::begin_and_follow(const std::string& last_id, bool on
   bool in_doubt = false;
   for (;;) {
     const auto begun = caller_.wait(
-        upgrade::begin(cluster_.store(), to_, only_check, caller_.in(to_read_a_cluster)));
+        upgrade::begin(cluster_.store(), to_, only_check, caller_.in(to_read_a_cluster), keep_));
     if (begun.has_value()) return follow(*begun);
     const Error error = begun.error();
     in_doubt = in_doubt || !is_certain(error);
@@ -254,12 +268,13 @@ Record require_upgrade(const Cluster& cluster, const ClusterView& view) {
 
 Report abort_upgrade(Cluster& cluster, const ClusterView& before) {
   auto& caller = cluster.caller();
-  const auto id = require_upgrade(cluster, before).id;
+  const auto seen = require_upgrade(cluster, before);
   auto ended = caller.wait(upgrade::abort(cluster.store(), caller.in(to_read_a_cluster)));
   if (ended.has_error() && !is_certain(ended.error())) {
     const auto now = caller.wait(cluster.read(caller.in(to_read_a_cluster)));
     const auto record = now.has_value() ? upgrade::parse_record(now->view.upgrade) : Record();
-    if (record.id != id || (record.phase() != Phase::refused && record.phase() != Phase::undone))
+    const bool is_off = record.phase() == Phase::refused || record.phase() == Phase::undone;
+    if (record.id != seen.id || !is_off)
       return {Exit::unknown,
               fmt::format("The abort is not confirmed: {}. Repeat it.", ended.error().text())};
     ended = record;
@@ -272,6 +287,10 @@ Report abort_upgrade(Cluster& cluster, const ClusterView& before) {
             "",
             kind_of(error)};
   }
+  if (ended->has_way_back())
+    return {
+        Exit::done,
+        fmt::format("The rollback is aborted, and the cluster stays on PostgreSQL {}", ended->to)};
   if (ended->phase() == Phase::refused)
     return {Exit::done, "The upgrade is aborted, and nothing was changed"};
   return {Exit::done,

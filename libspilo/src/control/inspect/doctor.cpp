@@ -13,6 +13,7 @@
 #include "model/silence_timeout.hpp"
 #include "model/spelling.hpp"
 #include "model/unknown_keys.hpp"
+#include "model/upgrade.hpp"
 
 namespace spilo::control {
 namespace {
@@ -74,7 +75,16 @@ std::optional<SilenceObstacle> obstacle_in_cluster(const ClusterView& view) {
 }
 
 void note_absent_members(doctor::Findings& out, const ClusterView& view) {
+  const auto record = upgrade::parse_record(view.upgrade);
+  if (record.has_way_back())
+    out.add(check::upgrade_open,
+            fmt::format("{} is kept on PostgreSQL {}, so it can't take over or confirm commits.",
+                        record.kept.str(),
+                        record.from),
+            "Run `spiloctl upgrade --finalize`, or `spiloctl upgrade --rollback`.");
+
   for (const auto& name : absent_members(view)) {
+    if (record.has_way_back() && name == record.kept.str() && kept_member(record, view)) continue;
     out.member = name;
     out.skip(
         check::member, "The member is absent.", "Start its agent, unless you have removed it.");

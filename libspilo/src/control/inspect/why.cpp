@@ -6,6 +6,7 @@
 #include "control/base/member_word.hpp"
 #include "control/inspect/phase_watch.hpp"
 #include "model/replication_defaults.hpp"
+#include "model/upgrade.hpp"
 
 namespace spilo::control {
 
@@ -62,6 +63,7 @@ std::string strict_without_spare(const ClusterView& view) {
   const auto electable = std::ranges::count_if(
       view.members, [](const Member& member) { return !member.tags.nofailover; });
   if (electable >= 3 || config->standby_cluster) return {};
+  if (upgrade::parse_record(view.upgrade).has_way_back()) return {};  // the kept member returns
   return fmt::format(
       "Strict mode is on because the cluster has had three members, so commits wait whenever no "
       "standby streams. If you have removed a member for good, run `{}`.",

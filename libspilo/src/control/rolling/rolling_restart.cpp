@@ -13,6 +13,7 @@
 #include "control/members/restart.hpp"
 #include "control/rolling/observation.hpp"
 #include "model/codec.hpp"
+#include "model/upgrade.hpp"
 
 namespace spilo::control {
 namespace {
@@ -150,6 +151,8 @@ class RollingRestart {
       if (std::ranges::none_of(
               out, [&](const auto& one) { return codec::slot_name(NodeName(one.first)) == slot; }))
         out.try_emplace(slot);
+    if (const auto record = upgrade::parse_record(view.upgrade); kept_member(record, view))
+      out.erase(record.kept.str());
     return out;
   }
 

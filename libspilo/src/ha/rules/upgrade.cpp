@@ -42,6 +42,7 @@ bool upgrade_takes_node(Plan& plan) {
   }
   const bool leads = record.leader == plan.id.node;
   if (leads && record.phase() == Phase::stop) return stop_for_upgrade(plan, record);
+  if (record.phase() == Phase::rollback_stop) return stop_for_upgrade(plan, record);
   if (!record.holds_replicas() || plan.writable) return false;
   // The new primary gets one attempt to start.
   const bool opens = leads && record.phase() == Phase::start && plan.lock_mine &&

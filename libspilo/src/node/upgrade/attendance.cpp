@@ -26,6 +26,8 @@ bool checks_have_ended(const upgrade::Record& record, const ClusterView& view) {
 // The cluster may have changed during the checks.
 Result<void> conclude_checks(upgrade::Record& record, const ClusterView& view) {
   auto reasons = upgrade::obstacles(view);
+  if (auto why = upgrade::obstacle_of_keeping(record.kept, view); !why.empty())
+    reasons.push_back(std::move(why));
   std::vector<std::string> failed;
   for (const auto& [name, report] : record.members) {
     if (!report.checked) reasons.push_back(name.str() + " has left during the checks");
@@ -84,6 +86,9 @@ class Attendance {
     const auto& record = context_.record();
     const auto& node = context_.board.get()->node;
     if (!node) return nullptr;
+    if (record.has_way_back() && !record.rolls_back() && record.kept == context_.me() &&
+        node->system_id == record.new_id)
+      return &Attendance::end_choice;
     if (!record.runs()) return has_files_ && may_tidy(*node) ? &Attendance::tidy : nullptr;
     if (is_abandoned(record, context_.view())) return &Attendance::give_up;
     if (record.phase() == Phase::finish) return is_primary() ? &Attendance::finish : nullptr;
@@ -96,6 +101,17 @@ class Attendance {
   }
 
   awaitable<void> give_up(upgrade::Record record) { return context_.give_up(std::move(record)); }
+
+  // This node has lost the old data, and has got a copy of the new ones.
+  awaitable<void> end_choice(upgrade::Record record) {
+    context_.logger.error(
+        "this node no longer has the data of PostgreSQL {}, so only a backup leads back",
+        record.from);
+    return context_.amend(std::move(record), [](upgrade::Record& run, const ClusterView&) {
+      if (run.has_way_back()) release_kept(run);
+      return Result<void>{};
+    });
+  }
 
   awaitable<void> check(upgrade::Record record) {
     has_files_ = true;

@@ -1,7 +1,5 @@
 #include "context.hpp"
 
-#include <fmt/format.h>
-
 #include <boost/asio/this_coro.hpp>
 #include <memory>
 
@@ -60,7 +58,9 @@ UpgradeContext::Condition UpgradeContext::has_left(const upgrade::Record& seen) 
 awaitable<void> UpgradeContext::amend(upgrade::Record seen, upgrade::Change change) {
   const upgrade::Change guarded = [&change](upgrade::Record& run, const ClusterView& cluster) {
     if (!is_abandoned(run, cluster)) return change(run, cluster);
-    upgrade::call_off(run, fmt::format("{} has lost the lock", run.leader.str()));
+    upgrade::call_off(
+        run,
+        run.rolls_back() ? run.kept.str() + " has left" : run.leader.str() + " has lost the lock");
     return Result<void>{};
   };
   const bool abandoned = is_abandoned(seen, view());

@@ -89,10 +89,19 @@ Async<void> pass_outage(UpgradeContext& context,
                         std::function<void(std::string)> say,
                         std::string last_words);
 
+// ---- rollback.cpp
+// Whether this node is the kept member, and has the old data.
+bool is_kept(const upgrade::Record& record, const NodeName& me, const UpgradeHost& host);
+// Does the kept member's step in the present phase, or waits for the next phase.
+boost::asio::awaitable<void> stay_kept(UpgradeContext& context);
+// Records that this leader's server is stopped, and waits until the rollback or the lock has ended.
+boost::asio::awaitable<void> confirm_stop(UpgradeContext& context);
+
 // ---- replica.cpp
-// Stops this replica at the old primary's last checkpoint, builds the new cluster in its workspace,
-// and reports the result.
+// Stops this replica at the old primary's last checkpoint, builds the new cluster in its workspace
+// unless it is kept, and reports the result.
 Async<void> link_replica(UpgradeContext& context);
+bool is_stopped_at(const UpgradeHost& host, const upgrade::Record& record);
 Async<void> stop_server(UpgradeContext& context);
 
 }  // namespace spilo::node

@@ -39,6 +39,7 @@ class UpgradeHost {
   virtual Async<pg::Findings> examine(upgrade::Record record) = 0;
   virtual Async<pg::Converted> convert(upgrade::Record record, TimelineId timeline) = 0;
   virtual Async<std::vector<std::string>> look_after_new_primary(upgrade::Record record) = 0;
+  virtual Async<void> prepare_rollback(upgrade::Record record) = 0;
 
   // ---- a replica's new cluster: see pg/upgrade/offer.hpp
   //   not_found   that agent offers no files
@@ -48,7 +49,7 @@ class UpgradeHost {
   virtual Async<void> take_part(upgrade::Record record,
                                 std::uint64_t number,
                                 std::string sealed) = 0;
-  // Waits until all parts are on the disk. From then on is_linked() is true.
+  // Waits until the new cluster is on the disk, on the leader, too. From then on is_linked() is true.
   virtual Async<void> mark_linked() = 0;
   virtual bool is_linked() const = 0;
 };

@@ -1,5 +1,6 @@
 #include "interlude.hpp"
 
+#include <algorithm>
 #include <boost/asio/this_coro.hpp>
 
 #include "config/node_options.hpp"
@@ -51,9 +52,11 @@ awaitable<void> Interlude::keep_view() {
 }
 
 bool Interlude::lacks_member_key() const {
-  const auto* key = view_.member(context_.me());
-  return !session_.empty() &&
-         (key == nullptr || key->session != session_ || key->state != upgrade::member_state);
+  const auto is_current = [this](const Member& key) {
+    return key.name == context_.me() && key.session == session_ && key.state == state_;
+  };
+  return !session_.empty() && std::ranges::none_of(view_.members, is_current) &&
+         std::ranges::none_of(view_.left, is_current);
 }
 
 awaitable<void> Interlude::keep_member_key() {
@@ -68,7 +71,8 @@ awaitable<void> Interlude::keep_member_key() {
     me.api_url = identity.api_url;
     me.version = identity.version;
     me.tags = identity.tags;
-    me.state = upgrade::member_state;
+    me.state = state_;
+    me.left = state_ == upgrade::kept_state;
     me.role = context_.board.get()->role;
     me.home = context_.host->home();
     me.can_fence = me.can_upgrade = me.sets_defaults = true;
@@ -86,6 +90,8 @@ void Interlude::say(std::string sentence) {
 void Interlude::show() {
   const auto record = upgrade::parse_record(view_.upgrade);
   const auto now = context_.clock.now();
+  const bool kept = is_kept(record, context_.me(), *context_.host);
+  state_ = kept ? upgrade::kept_state : upgrade::member_state;
   auto status = std::make_shared<PublicStatus>();
   status->identity = context_.config.node->identity;
   status->cluster = view_;
@@ -93,7 +99,7 @@ void Interlude::show() {
   status->store_problem = store_problem_;
   status->store_answered_at = view_.read_started;
   status->store_last_seen = context_.clock.wall_now();
-  status->state = upgrade::member_state;
+  status->state = state_;
   status->role = record.runs() && record.leader == context_.me() ? "demoted" : "replica";
   status->rule = "upgrade";
   status->summary = said_.empty() ? describe(record, view_) : said_;

@@ -32,6 +32,7 @@ class Interlude {
   ClusterView view_;
   LeaseKeeper keeper_;
   SessionId session_;
+  std::string_view state_ = upgrade::member_state;
   std::string store_problem_;
   std::string said_;
   std::string shown_;  // the last sentence in the log

@@ -86,6 +86,10 @@ class LocalUpgradeHost final : public UpgradeHost {
     const auto work = work_on(record);
     co_return co_await pg::look_after_new_primary(work);
   }
+  Async<void> prepare_rollback(upgrade::Record record) override {
+    const auto work = work_on(record);
+    co_return co_await pg::prepare_rollback(work);
+  }
 
   Async<std::string> fetch_part(std::string api_url,
                                 std::uint64_t number,

@@ -34,11 +34,29 @@ bool awaits_replica(const upgrade::Record& record, const ClusterView& view) {
   });
 }
 
-// The cluster never has only one copy of the new data, unless it had only one of the old data.
+// Whether the kept member may still stop at the checkpoint, and leave the cluster.
+bool awaits_kept(const upgrade::Record& record, const ClusterView& view) {
+  return view.member(record.kept) != nullptr && record.members.contains(record.kept) &&
+         record.members.at(record.kept).data != Linking::copied;
+}
+
+// The cluster never has only one copy of the new data, unless it had only one of the old data,
+// or the operator keeps the second one.
 // Changed relations are the exception: the new version may have written to the files that both
 // versions share, so the leader must not roll back.
-Result<void> change_version(upgrade::Record& record, const ClusterView&) {
-  if (record.members.size() == 1 || record.relations_changed ||
+Result<void> change_version(upgrade::Record& record, const ClusterView& view) {
+  const bool keeps = record.keeps(record.kept) && kept_member(record, view) != nullptr;
+  if (!record.kept.empty() && !keeps) {
+    const auto failure = record.kept.str() + " could not be kept on the old version";
+    if (!record.relations_changed) {
+      call_off(record, failure);
+      return {};
+    }
+    release_kept(record);
+    record.members[record.leader].warn(failure + ", so only a backup leads back");
+  }
+
+  if (record.members.size() == (keeps ? 2U : 1U) || record.relations_changed ||
       replicas_with(record, Linking::linked) > 0)
     enter(record, Phase::start);
   else
@@ -73,6 +91,10 @@ class Outage {
         ended = co_await start_primary(record);
       else if (record.holds_replicas())
         co_await follow(record);
+      else if (is_kept(record, context_.me(), host_))
+        co_await stay_kept(context_);
+      else if (phase == Phase::rollback_stop && holds_lock())
+        co_await confirm_stop(context_);
       else
         ended = co_await settle(record);
     }
@@ -81,6 +103,11 @@ class Outage {
 
  private:
   // ---- the leader -------------------------------------------------------------------------------
+  bool holds_lock() const {
+    const auto& lock = context_.view().leader;
+    return lock && lock->holder == context_.me();
+  }
+
   awaitable<void> convert(upgrade::Record record) {
     const auto old = host_.control();
     TimelineId timeline{};
@@ -125,6 +152,12 @@ class Outage {
       return Result<void>{};
     };
     co_await amend_phase(begun, end);
+
+    // The replicas link their data meanwhile.
+    const auto offered = context_.record();
+    if (offered.id != record.id || offered.phase() != Phase::link) co_return;
+    const auto flushed = co_await host_.mark_linked();
+    if (flushed.has_error()) co_await context_.call_off(offered, flushed.error().detail());
   }
 
   // Replicas also write the record, so amend() can return before the board shows the next phase.
@@ -135,13 +168,20 @@ class Outage {
 
   // A slower replica can still link its data while the new primary runs.
   awaitable<void> wait_for_replicas(upgrade::Record record) {
+    if (!host_.is_linked())
+      co_return co_await context_.call_off(
+          record, "the leader's agent was restarted before the new cluster was on the disk");
+
     auto& clock = context_.clock;
     const auto began = clock.now();
     const UpgradeContext::Condition all = [this, left = context_.has_left(record)] {
-      return left() || !awaits_replica(context_.record(), context_.view());
+      const auto& now = context_.record();
+      return left() || !(awaits_replica(now, context_.view()) || awaits_kept(now, context_.view()));
     };
     const UpgradeContext::Condition one = [this, all] {
-      return all() || replicas_with(context_.record(), Linking::linked) > 0;
+      const auto& now = context_.record();
+      return all() ||
+             (replicas_with(now, Linking::linked) > 0 && !awaits_kept(now, context_.view()));
     };
     const auto converting = record.steps.back().began - record.steps.end()[-2].began;
     const auto first = co_await context_.until(one, began + 1min + 2 * converting);
@@ -180,8 +220,8 @@ class Outage {
   // ---- a replica --------------------------------------------------------------------------------
   bool may_link(const upgrade::Record& record) const {
     const auto mine = record.members.find(context_.me());
-    return record.runs() && mine != record.members.end() && mine->second.data == Linking::pending &&
-           id_of_data(host_.control()) == record.old_id;
+    return record.goes_forward() && mine != record.members.end() &&
+           mine->second.data == Linking::pending && id_of_data(host_.control()) == record.old_id;
   }
 
   awaitable<void> follow(upgrade::Record record) {
@@ -210,7 +250,9 @@ class Outage {
   }
 
   Async<void> replace_data(upgrade::Record record) {
-    const bool ours = host_.belongs_to(record.id);
+    // After a rollback the workspace has nothing of use: the new version has written the old files.
+    const bool rolled_back = record.phase() == Phase::rolled_back;
+    const bool ours = host_.belongs_to(record.id) && !rolled_back;
     const bool goes_back = !record.replaced(id_of_data(host_.control()));
     if (ours && goes_back && !has_run(record)) co_return co_await host_.move(Move::to_old);
     auto done = co_await stop_server(context_);
@@ -226,7 +268,7 @@ class Outage {
       return other_leader() != nullptr && other_leader()->role == "primary";
     };
     if (!co_await context_.until(led)) co_return Error(errc::cancelled);
-    if (!host_.has_workspace()) done = co_await host_.create(record.id);
+    if (rolled_back || !host_.has_workspace()) done = co_await host_.create(record.id);
     if (done.has_value()) done = co_await host_.move(Move::aside);
     co_return done;
   }

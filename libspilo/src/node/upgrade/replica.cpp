@@ -11,12 +11,6 @@ namespace {
 // How long a replay may stand still, and how long the leader's agent may be away.
 constexpr Duration replica_patience = 15s;
 
-bool is_stopped_at(const UpgradeHost& host, const upgrade::Record& record) {
-  const auto control = host.control();
-  return control.has_value() && control->clean() && control->system_id == record.old_id &&
-         LogPosition{control->timeline, control->checkpoint} == record.old_checkpoint;
-}
-
 // A standby that stops after the primary's last checkpoint has the same tables as the primary.
 Async<void> stop_at_checkpoint(UpgradeContext& context, upgrade::Record record) {
   auto& clock = context.clock;
@@ -73,7 +67,7 @@ Async<void> build_new_cluster(UpgradeContext& context) {
   if (host.belongs_to(record.id) && host.is_linked()) co_return Result<void>{};
   auto done = co_await stop_at_checkpoint(context, record);
   if (done.has_value()) done = co_await host.create(record.id);
-  if (done.has_error()) co_return done;
+  if (done.has_error() || record.kept == context.me()) co_return done;
 
   const UpgradeContext::Condition offered = [&] { return context.record().parts != 0; };
   if (!co_await context.until(offered)) co_return Error(errc::cancelled);
@@ -88,6 +82,12 @@ Async<void> build_new_cluster(UpgradeContext& context) {
 }
 
 }  // namespace
+
+bool is_stopped_at(const UpgradeHost& host, const upgrade::Record& record) {
+  const auto control = host.control();
+  return control.has_value() && control->clean() && control->system_id == record.old_id &&
+         LogPosition{control->timeline, control->checkpoint} == record.old_checkpoint;
+}
 
 Async<void> stop_server(UpgradeContext& context) {
   auto& postgres = context.host->postgres();
@@ -110,7 +110,7 @@ Async<void> stop_server(UpgradeContext& context) {
 Async<void> link_replica(UpgradeContext& context) {
   const UpgradeContext::Condition ended = [&context, id = context.record().id] {
     const auto& now = context.record();
-    return now.id != id || !now.runs() || is_abandoned(now, context.view());
+    return now.id != id || !now.goes_forward() || is_abandoned(now, context.view());
   };
   const auto built = co_await context.unless(ended, build_new_cluster(context));
   if (ended() || (built.has_error() && built.error().is(errc::cancelled))) co_return built;
@@ -119,8 +119,11 @@ Async<void> link_replica(UpgradeContext& context) {
   const upgrade::Change report = [&](upgrade::Record& run, const ClusterView&) {
     auto& mine = run.members[context.me()];
     if (mine.data != upgrade::Report::Data::pending) return Result<void>{};
-    mine.data = built.has_error() ? upgrade::Report::Data::copied : upgrade::Report::Data::linked;
-    if (built.has_error()) mine.notes.push_back(note);
+    mine.data =
+        run.kept == context.me() ? upgrade::Report::Data::kept : upgrade::Report::Data::linked;
+    if (built.has_value()) return Result<void>{};
+    mine.data = upgrade::Report::Data::copied;
+    mine.notes.push_back(note);
     return Result<void>{};
   };
   // The leader may enter the next phase meanwhile.

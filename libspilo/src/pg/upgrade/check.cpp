@@ -8,6 +8,7 @@
 #include <cstdlib>
 #include <map>
 #include <set>
+#include <thread>
 
 #include "base/background.hpp"
 #include "base/files.hpp"
@@ -79,7 +80,10 @@ constexpr const char* contents_of_database = R"(
   SELECT 'extension', extname::text FROM pg_extension
   UNION SELECT 'library', probin FROM pg_proc WHERE prolang = 13 AND oid >= 16384
   UNION SELECT 'bytes', sum(pg_total_relation_size(oid))::text FROM pg_class
-   WHERE relkind = 'r' AND oid < 16384 AND relname <> 'pg_largeobject')";
+   WHERE relkind = 'r' AND oid < 16384 AND relname <> 'pg_largeobject'
+  UNION SELECT 'tables', count(*)::text FROM pg_class WHERE relkind IN ('r', 'p'))";
+constexpr const char* limits_of_server = R"(
+  SELECT current_setting('max_connections'), current_setting('max_locks_per_transaction'))";
 
 class Examination {
  public:
@@ -97,6 +101,7 @@ class Examination {
     count(look_at_data());
     count(co_await read_databases());
     count(co_await ask_about_replication());
+    if (work_.leads()) count(co_await choose_jobs());
     const auto room = look_at_space();
     count(room);
 
@@ -209,6 +214,7 @@ class Examination {
         const std::string value(rows->text(row, 1));
         const auto kind = rows->text(row, 0);
         if (kind == "bytes") catalog_bytes_ += std::strtoull(value.c_str(), nullptr, 10);
+        if (kind == "tables") tables_.insert(std::strtoull(value.c_str(), nullptr, 10));
         if (kind == "extension") extensions_[value].push_back(database);
         if (kind == "library") libraries_[value].push_back("database " + database);
       }
@@ -218,6 +224,27 @@ class Examination {
     if (preloaded.has_error()) co_return preloaded.error();
     for (const auto& name : *preloaded) libraries_[name].emplace_back("a setting that preloads it");
     co_return Result<void>{};
+  }
+
+  // Each job of pg_upgrade dumps one database, and locks all its tables. The old server's limits
+  // must stay, because after a failure the replicas would replay the higher values.
+  Async<void> choose_jobs() {
+    const auto limits = co_await old_.ask(limits_of_server);
+    if (limits.has_error()) co_return limits.error();
+    const auto connections = std::stoull(std::string(limits->text(0, 0)));
+    const auto locks = connections * std::stoull(std::string(limits->text(0, 1)));
+    const auto most =
+        std::min<std::uint64_t>({std::thread::hardware_concurrency(), connections / 4, 16});
+
+    std::uint64_t jobs = 0;
+    std::uint64_t locked = 0;
+    for (auto largest = tables_.rbegin(); largest != tables_.rend() && jobs < most; ++largest) {
+      locked += *largest;
+      if (locked > locks) break;
+      ++jobs;
+    }
+    co_return write_unsynced(work_.space.path("jobs"),
+                             std::to_string(std::max<std::uint64_t>(jobs, 1)));
   }
 
   Async<void> ask_about_replication() {
@@ -380,6 +407,7 @@ class Examination {
   Users extensions_;
   Users libraries_;
   std::uint64_t catalog_bytes_ = 0;
+  std::multiset<std::uint64_t> tables_;  // how many each database has
 };
 
 }  // namespace

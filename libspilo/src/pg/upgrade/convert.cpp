@@ -58,6 +58,7 @@ Async<void> link_tables(const UpgradeWork& work, NewServer& server) {
   auto command = server.pg_upgrade();
   command.arg("--old-options=" + options_of_old_server(work, server));
   if (work.record.to >= 15) command.arg("--no-sync");  // see Workspace::flush()
+  if (const auto jobs = read_file(work.space.path("jobs"))) command.arg("--jobs=" + *jobs);
   auto ready = server.configure(NewServer::Access::upgrade);
   if (ready.has_value()) ready = work.space.check_tablespaces();
   if (ready.has_value()) ready = work.space.mark("vacant");
@@ -157,7 +158,10 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
   };
   auto done = co_await require_complete_archive(work, server);
   if (done.has_value()) done = co_await run_disk_work(work.clock, stamp, TimePoint::max());
+  const auto began = work.clock.now();
   if (done.has_value()) done = co_await link_tables(work, server);
+  if (done.has_value())
+    work.log.info("pg_upgrade has taken {:.1f} s", in_seconds(work.clock.now() - began));
   if (done.has_value()) done = co_await begin_timeline(work, server, timeline);
   if (done.has_error()) co_return done.error();
   const auto control = read_control_file(work.space.fresh());
@@ -176,8 +180,7 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
     *offered = *written;
     const auto for_archive = fmt::format(
         "{}/pg_wal/archive_status/{:08X}.history.ready", space.fresh(), to_int(timeline));
-    const auto marked = write_unsynced(for_archive, "");
-    return marked.has_error() ? marked : space.flush();
+    return write_unsynced(for_archive, "");
   };
   done = co_await run_disk_work(work.clock, offer, TimePoint::max());
   if (done.has_error()) co_return done.error();

@@ -45,11 +45,16 @@ struct Converted {
   std::vector<std::string> warnings;  // of pg_upgrade
 };
 // Fills the new cluster from the leader's stopped server, lets it begin `timeline`, and offers its
-// files to the replicas. The old data stay usable, whatever the result is.
+// files to the replicas. The old data stay usable, whatever the result is. The new cluster still
+// needs Workspace::flush().
 Async<Converted> convert(const UpgradeWork& work, TimelineId timeline);
 
 // ---- aftercare.cpp
 // Updates the extensions of the running primary, and rebuilds its statistics. Returns what has failed.
 Async<std::vector<std::string>> look_after_new_primary(const UpgradeWork& work);
+
+// ---- way_back.cpp
+// On the kept member: fails if the old version's programs are missing.
+Async<void> prepare_rollback(const UpgradeWork& work);
 
 }  // namespace spilo::pg

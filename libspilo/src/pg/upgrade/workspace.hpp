@@ -8,7 +8,8 @@
 //   vacant     no tablespace had a folder of the new version when pg_upgrade began
 //   archived   on the leader: the archive has all commits of the old version
 //   converts   exists while pg_upgrade may work in the data directory
-//   linked     on a replica: new/ is complete
+//   jobs       on the leader: the option --jobs of pg_upgrade
+//   linked     new/ is complete, and on the disk
 //   moves      names the move that has begun; the next agent completes it
 //
 // Only PostgreSQL's own entries move. So the data directory stays the same directory, and keeps the
