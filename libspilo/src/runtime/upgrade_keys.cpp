@@ -78,6 +78,8 @@ void change_to_kept(Record& record, const ClusterView& view, dcs::Transaction& t
 
   auto term = view.term;
   if (std::exchange(record.stopped, 0) == term.number) term.released = true;
+  // The list excludes the kept member from the election, until the last leader needs no promises.
+  if (term.released && view.failsafe) transaction.put(keys::failsafe, "{}");
   term.system_id = record.old_id;
   term.timeline = record.old_checkpoint.timeline;
   term.lsn = term.end = Lsn{};
@@ -89,7 +91,8 @@ void change_to_kept(Record& record, const ClusterView& view, dcs::Transaction& t
 dcs::Transaction transaction_for(Record& record, Phase before, const ClusterView& view) {
   dcs::Transaction out;
   require_unchanged(out, keys::upgrade, view.upgrade_version);
-  if (record.phase() != before) {
+  const bool confirms_late = record.phase() == Phase::rolled_back && record.stopped != 0;
+  if (record.phase() != before || confirms_late) {
     require_unchanged(out, keys::leader, view.leader ? view.leader->version : dcs::Version{});
     require_unchanged(out, keys::term, view.term.version);
     if (record.phase() == Phase::start) change_to_new(record, view, out);

@@ -1,6 +1,6 @@
 # Sourced by scenario.sh: major upgrades that keep a member on the old version.
 
-is_kept() { ctl_says 0 list && grep -q " $1 .* kept " <<<"$CTL" && ctl_named "upgrade is open"; }
+is_kept() { ctl_says 0 list && grep -q " $1 .* kept " <<<"$CTL" && ctl_named "$TO is open"; }
 has_no_slot() { gives 0 sql "$1" "select count(*) from pg_replication_slots where slot_name = '$2'"; }
 doctor_names() { grep -q "$1" <<<"$(ctl doctor 2>&1)"; }
 rolls_back() {

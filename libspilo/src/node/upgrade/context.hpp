@@ -96,6 +96,9 @@ bool is_kept(const upgrade::Record& record, const NodeName& me, const UpgradeHos
 boost::asio::awaitable<void> stay_kept(UpgradeContext& context);
 // Records that this leader's server is stopped, and waits until the rollback or the lock has ended.
 boost::asio::awaitable<void> confirm_stop(UpgradeContext& context);
+// Waits until `ended` is true. This node's server must be stopped. If the store was rolled back
+// without this last leader's confirmation, gives it now. False: the wait was cancelled.
+boost::asio::awaitable<bool> wait_stopped(UpgradeContext& context, UpgradeContext::Condition ended);
 
 // ---- replica.cpp
 // Stops this replica at the old primary's last checkpoint, builds the new cluster in its workspace

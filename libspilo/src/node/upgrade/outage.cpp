@@ -267,7 +267,7 @@ class Outage {
     const UpgradeContext::Condition led = [this] {
       return other_leader() != nullptr && other_leader()->role == "primary";
     };
-    if (!co_await context_.until(led)) co_return Error(errc::cancelled);
+    if (!co_await wait_stopped(context_, led)) co_return Error(errc::cancelled);
     if (rolled_back || !host_.has_workspace()) done = co_await host_.create(record.id);
     if (done.has_value()) done = co_await host_.move(Move::aside);
     co_return done;

@@ -117,4 +117,24 @@ awaitable<void> confirm_stop(UpgradeContext& context) {
   co_await attempt_change(context, record, confirm);
 }
 
+awaitable<bool> wait_stopped(UpgradeContext& context, UpgradeContext::Condition ended) {
+  const auto is_awaited = [&context](const upgrade::Record& run, const ClusterView& view) {
+    return run.phase() == Phase::rolled_back && !view.leader && !view.term.released &&
+           view.term.holder == context.me();
+  };
+  const UpgradeContext::Condition due = [&] {
+    return ended() || is_awaited(context.record(), context.view());
+  };
+  const upgrade::Change confirm = [&](upgrade::Record& run, const ClusterView& view) {
+    if (is_awaited(run, view)) run.stopped = view.term.number;
+    return Result<void>{};
+  };
+
+  for (;;) {
+    const bool waited = co_await context.until(due);
+    if (!waited || ended()) co_return waited;
+    co_await attempt_change(context, context.record(), confirm);
+  }
+}
+
 }  // namespace spilo::node
