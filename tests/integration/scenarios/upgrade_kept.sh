@@ -1,6 +1,6 @@
 # Sourced by scenario.sh: major upgrades that keep a member on the old version.
 
-is_kept() { ctl_says 0 list && grep -q " $1 .* kept " <<<"$CTL" && ctl_named "$TO is open"; }
+is_kept() { ctl_says 0 list && ctl_named " $1 .*| kept " && ctl_named "$TO is open"; }
 has_no_slot() { gives 0 sql "$1" "select count(*) from pg_replication_slots where slot_name = '$2'"; }
 doctor_names() { grep -q "$1" <<<"$(ctl doctor 2>&1)"; }
 rolls_back() {
@@ -28,9 +28,9 @@ scenario_upgrade_kept() {
   need "$REPLICA leads" soon leader_is "$REPLICA"
   need "the new version commits" shop "$REPLICA" -c "delete from orders; select pg_switch_wal()"
 
-  mv "$WORK/pg/$FROM" "$WORK/pg/away"
-  check "a rollback needs the old version's programs" ctl_says 4 upgrade --rollback --force
-  mv "$WORK/pg/away" "$WORK/pg/$FROM"
+  mkdir "$WORK/$OTHER/data/system_identifiers"
+  check "a failure on the kept member calls it off" ctl_says 4 upgrade --rollback --force
+  rmdir "$WORK/$OTHER/data/system_identifiers"
   check "and has stopped nothing" leader_is "$REPLICA"
   rolls_back
   check "the command has named the loss" ctl_named "gives up every commit of PostgreSQL $TO"
