@@ -295,9 +295,9 @@ void add_upgrade(Builder& make) {
   auto& v = make.line().verb;
   auto& sub = make.verb("upgrade",
                         "Move the cluster to a newer major version of PostgreSQL",
-                        "  spiloctl upgrade --to 18 --check   find problems, without an outage\n"
-                        "  spiloctl upgrade --to 18           or follow the upgrade that runs\n"
-                        "  spiloctl upgrade --to 18 --keep n3 then --finalize, or --rollback\n"
+                        "  spiloctl upgrade --to 18 --check     find problems, without an outage\n"
+                        "  spiloctl upgrade --to 18             or follow the upgrade that runs\n"
+                        "  spiloctl upgrade --to 18 --keep n3   then --finalize, or --rollback\n"
                         "  spiloctl upgrade --abort\n",
                         upgrade_cluster);
   make.cluster(sub);

@@ -217,11 +217,11 @@ std::string dump_record(const Record& record) {
   for (const auto& id : record.former) former.push(id.str());
   out.set("former", std::move(former));
   // Each read of the store has this key, so it keeps only what is still needed.
+  if (record.runs()) out.set("slots", list_of(record.slots));
   if (record.runs() || record.has_way_back())
     out.set("old_checkpoint", position_of(record.old_checkpoint));
   if (record.stopped != 0) out.set("stopped", record.stopped);
   if (record.runs()) {
-    out.set("slots", list_of(record.slots));
     out.set("secret", record.secret).set("parts", record.parts);
     if (record.relations_changed) out.set("relations_changed", true);
   }

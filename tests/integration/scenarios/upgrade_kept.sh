@@ -1,7 +1,9 @@
 # Sourced by scenario.sh: major upgrades that keep a member on the old version.
 
 is_kept() { ctl_says 0 list && ctl_named " $1 .*| kept " && ctl_named "$TO is open"; }
-has_no_slot() { gives 0 sql "$1" "select count(*) from pg_replication_slots where slot_name = '$2'"; }
+has_no_slot() {
+  gives 0 sql "$1" "select count(*) from pg_replication_slots where slot_name = '$2'"
+}
 doctor_names() { grep -q "$1" <<<"$(ctl doctor 2>&1)"; }
 rolls_back() {
   need "the rollback succeeds" ctl_says 0 upgrade --rollback --force
