@@ -307,16 +307,17 @@ void add_upgrade(Builder& make) {
   auto* abort =
       sub.add_flag("--abort", v.abort, "roll back to the old version, unless the new one has run")
           ->excludes(to, check);
-  sub.add_option("--keep", v.keep, "leave this replica on the old version, as a way back")
-      ->type_name("MEMBER")
-      ->check([](const std::string& name) { return name.empty() ? "name a replica" : ""; })
-      ->needs(to);
+  auto* keep =
+      sub.add_option("--keep", v.keep, "leave this replica on the old version, as a way back")
+          ->type_name("MEMBER")
+          ->check([](const std::string& name) { return name.empty() ? "name a replica" : ""; })
+          ->excludes(abort);
   auto* rollback = sub.add_flag("--rollback",
                                 v.rollback,
                                 "return to the kept member, and lose all commits since the upgrade")
-                       ->excludes(to, check, abort);
+                       ->excludes(to, check, abort, keep);
   sub.add_flag("--finalize", v.finalize, "give up the way back, and upgrade the kept member")
-      ->excludes(to, check, abort, rollback);
+      ->excludes(to, check, abort, keep, rollback);
   make.force(sub);
   make.timeout(sub, "how long to wait for the outcome (no limit); the upgrade continues");
 }

@@ -30,7 +30,7 @@ _{1}_complete() {{
     *" -r"|*" --role")
       COMPREPLY=($(compgen -W "leader primary standby-leader replica standby any" -- "$word"))
       return ;;
-    *" --candidate"|*" --leader"|*" --primary"|*" -m"|*" --member")
+    *" --candidate"|*" --leader"|*" --primary"|*" -m"|*" --member"|*" --keep")
       COMPREPLY=($(compgen -W "$({0} list -f tsv 2>/dev/null | tail -n +2 | cut -f2)" -- "$word"))
       return ;;
   esac
