@@ -7,7 +7,7 @@ add_library(spilo_router_protocol STATIC proxy/conversation.cpp proxy/lexer.cpp 
   proxy/secrets.cpp proxy/snapshot.cpp proxy/wire.cpp)
 target_link_libraries(spilo_router_protocol PUBLIC spilo_router_core PRIVATE spilo::core OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_library(spilo_router_proxy STATIC proxy/arrival.cpp proxy/cancel.cpp proxy/dial.cpp proxy/farewell.cpp proxy/move.cpp proxy/proxy.cpp
-  proxy/relay.cpp proxy/stream.cpp proxy/tls.cpp proxy_pilot.cpp sockets.cpp)
+  proxy/relay.cpp proxy/stream.cpp proxy/tls.cpp client_list.cpp proxy_pilot.cpp sockets.cpp)
 target_link_libraries(spilo_router_proxy PUBLIC spilo_router_protocol OpenSSL::SSL Threads::Threads PRIVATE spilo_warnings spilo_sanitizers)
 add_executable(spilo_router console.cpp journal.cpp link.cpp members.cpp node_watch.cpp pooler.cpp session.cpp status_server.cpp
   watchdog.cpp worker.cpp main.cpp)

@@ -9,6 +9,7 @@
 #include <mutex>
 #include <thread>
 
+#include "client_list.hpp"
 #include "session.hpp"
 #include "system.hpp"
 
@@ -58,7 +59,7 @@ void read_announcement(const std::string& payload, Link::Report& report) try {
 
 // The advisory locks of the protocol. Those with a higher first key name the stuck sessions.
 constexpr int first_key = 1936746860;
-enum class Lock { hold = 1, serving, present, active, unsurveyed, survey };
+enum class Lock { hold = 1, serving, present, active, unsurveyed, survey, clients, unlisted };
 
 std::string shared_call(std::string_view function, Lock lock) {
   return fmt::format("pg_{}_shared({}, {})", function, first_key, static_cast<int>(lock));
@@ -170,6 +171,8 @@ class Link::Observer {
     report_.no_terminate = false;
     report_.survey = 0;
     unsurveyed_ = false;
+    unlisted_ = false;
+    listed_.clear();
     if (try_lock(Lock::serving, session)) observe(session);
     if (!orders_.closed) hold(session);
   }
@@ -182,8 +185,11 @@ class Link::Observer {
     std::optional<std::int64_t> earlier;
     report_.connection_limit =
         std::atol(session.query(proxy::connection_limit_sql).at(0).at(0).c_str());
-    const auto question = fmt::format(
-        "SELECT {}{}, {}", is_lock_free(Lock::hold), and_state, is_lock_free(Lock::survey));
+    const auto question = fmt::format("SELECT {}{}, {}, {}",
+                                      is_lock_free(Lock::hold),
+                                      and_state,
+                                      is_lock_free(Lock::survey),
+                                      is_lock_free(Lock::clients));
     while (!orders_.closed) {
       refresh_logins(session);
       const auto row = session.query(question).at(0);
@@ -200,6 +206,7 @@ class Link::Observer {
         continue;  // the same
       }
       if (!standby && follow_survey(session, row.at(3) != "t")) continue;  // the same
+      if (list_clients(session, row.at(4) != "t")) continue;               // the same
 
       // The leader's position must be older than those of the replicas. Otherwise the WAL that was
       // written between two observations would count as lag.
@@ -234,6 +241,34 @@ class Link::Observer {
     name_sessions(orders_.survey.stuck, session);
     release_locks(rows_of(Lock::unsurveyed), session);
     unsurveyed_ = false;
+    return true;
+  }
+
+  // Names the clients for as long as the agent asks. Returns true if it has sent a statement.
+  bool list_clients(Session& session, bool asked) {
+    if (!asked) {
+      if (unlisted_ || !try_lock(Lock::unlisted, session)) return false;
+      if (!listed_.empty()) release_locks(fmt::format("classid < {}", 8 << 24), session);
+      listed_.clear();
+      return unlisted_ = true;
+    }
+
+    std::string statements;
+    for (const auto& keys : locks_of_clients(orders_.member.endpoint))
+      if (listed_.insert(keys).second)
+        statements +=
+            fmt::format("SELECT pg_try_advisory_lock_shared({}, '{}');", keys.first, keys.second);
+    if (statements.empty() && !unlisted_) return false;
+    try {
+      if (!statements.empty()) session.query(statements);
+    } catch (const std::runtime_error&) {
+      // A full lock table must not end this session, and must get its room back.
+      if (!session.idle()) throw;
+      release_locks(fmt::format("classid < {}", 8 << 24), session);
+      listed_.clear();
+      return false;
+    }
+    if (std::exchange(unlisted_, false)) release_locks(rows_of(Lock::unlisted), session);
     return true;
   }
 
@@ -386,6 +421,8 @@ class Link::Observer {
   Time next_logins_{}, earliest_logins_{};
   std::string digest_;
   bool unsurveyed_ = false;  // the session has that lock, and names no stuck session
+  bool unlisted_ = false;    // the session has that lock
+  ClientLocks listed_;
   Complaint about_server_, about_logins_;
 };
 

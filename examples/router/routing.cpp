@@ -59,12 +59,13 @@ Routes Routing::decide(const std::vector<Server>& servers, const Policy& policy,
   const auto found = std::ranges::find_if(servers, &Member::leads, &Server::member);
   const Server* leader = found == servers.end() ? nullptr : &*found;
   decide_writes(leader, policy, now);
+  if (write_.phase == Phase::serving) note_position(leader->seen.position, policy, now);
 
   Endpoints local;
   Endpoints others;
   for (const auto& server : servers) {
     const bool is_local = !policy.zone.empty() && server.member.zone == policy.zone;
-    if (can_read(server, leader, policy))
+    if (can_read(server, leader, policy, now))
       (is_local ? local : others).insert(server.member.endpoint);
   }
   readers_ = best_group(local.empty() ? others : local, readers_, policy.several_readers);
@@ -96,7 +97,29 @@ void Routing::decide_writes(const Server* leader, const Policy& policy, Time now
   if (now >= deadline()) write_.phase = Phase::failing;
 }
 
-bool Routing::can_read(const Server& server, const Server* leader, const Policy& policy) const {
+void Routing::note_position(std::int64_t position, const Policy& policy, Time now) {
+  // A new leader may lack the last WAL of the old one.
+  while (!positions_.empty() && positions_.back().first > position) positions_.pop_back();
+  const auto age = [now](const auto& one) {
+    return std::chrono::floor<Duration>(now - one.second);
+  };
+  if (positions_.empty() ||
+      (positions_.back().first < position && age(positions_.back()) >= policy.max_lag_time / 100))
+    positions_.emplace_back(position, now);
+  while (positions_.size() > 1 && age(positions_[1]) > policy.max_lag_time) positions_.pop_front();
+}
+
+// For how long the leader has had WAL that this server has not replayed.
+Duration Routing::time_behind(const Server& server, Time now) const {
+  for (const auto& [position, seen] : positions_)
+    if (position > server.seen.position) return std::chrono::floor<Duration>(now - seen);
+  return {};
+}
+
+bool Routing::can_read(const Server& server,
+                       const Server* leader,
+                       const Policy& policy,
+                       Time now) const {
   using enum Observation::Status;
   const bool in_use =
       readers_.contains(server.member.endpoint) || reserve_.contains(server.member.endpoint);
@@ -110,7 +133,8 @@ bool Routing::can_read(const Server& server, const Server* leader, const Policy&
 
   // Each change of the route renews the pool, so a replica near the limit must not come and go.
   const auto lag = leader->seen.position - server.seen.position;
-  return lag <= (in_use ? policy.max_lag : policy.max_lag / 2);
+  const int share = in_use ? 1 : 2;
+  return lag <= policy.max_lag / share && time_behind(server, now) <= policy.max_lag_time / share;
 }
 
 }  // namespace router

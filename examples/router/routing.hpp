@@ -5,6 +5,7 @@
 #include <chrono>
 #include <compare>
 #include <cstdint>
+#include <deque>
 #include <optional>
 #include <set>
 #include <string>
@@ -58,6 +59,7 @@ struct Policy {
   std::int64_t max_lag = 0;
   bool several_readers = true;
   std::string zone = {};  // the router's own, whose replicas go first; empty: none
+  Duration max_lag_time = Duration::max();
 };
 
 enum class Phase {
@@ -101,12 +103,16 @@ class Routing {
 
  private:
   void decide_writes(const Server* leader, const Policy& policy, Time now);
-  bool can_read(const Server& server, const Server* leader, const Policy& policy) const;
+  void note_position(std::int64_t position, const Policy& policy, Time now);
+  Duration time_behind(const Server& server, Time now) const;
+  bool can_read(const Server& server, const Server* leader, const Policy& policy, Time now) const;
 
   Route write_;
   std::optional<Time> paused_since_;
   Endpoints readers_;
   Endpoints reserve_;  // could serve reads, but the router's own zone has a replica
+  // Positions of the leader, each with the time at which it was first seen. Both rise.
+  std::deque<std::pair<std::int64_t, Time>> positions_;
 };
 
 }  // namespace router

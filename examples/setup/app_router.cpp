@@ -32,7 +32,10 @@ Value app_router_document(const Cluster& cluster,
   set("router.listen", list_of({app_router_host}));
   set("router.access", list_of({fmt::format("host all all {}/32 password", app_router_host)}));
   // These describe the application or the cluster, not a machine.
-  for (const char* key : {"router.custom_parameters", "router.max_lag", "router.failover_timeout"})
+  for (const char* key : {"router.custom_parameters",
+                          "router.max_lag",
+                          "router.max_lag_time",
+                          "router.failover_timeout"})
     if (const auto* value = node.find_path(key)) set(key, *value);
 
   const auto generated = out;

@@ -107,6 +107,24 @@ TEST_CASE_FIXTURE(RoutedCluster, "router: a lagging replica returns at half the 
   }
 }
 
+TEST_CASE_FIXTURE(RoutedCluster, "router: a replica that lacks little WAL for long gets no reads") {
+  policy.max_lag_time = 10s;
+  CHECK(routes() == "a, bc");
+  CHECK(routes(3600s) == "a, bc");  // an idle primary causes no lag
+
+  a.seen.position = c.seen.position = 1001;
+  CHECK(routes(1s) == "a, bc");
+  a.seen.position = c.seen.position = 1002;
+  CHECK(routes(4s) == "a, bc");
+  CHECK(routes(6s) == "a, bc");
+  CHECK(routes(1s) == "a, c");
+
+  b.seen.position = 1001;
+  CHECK(routes() == "a, c");
+  b.seen.position = 1002;
+  CHECK(routes() == "a, bc");
+}
+
 TEST_CASE_FIXTURE(RoutedCluster, "router: reads use the router's zone if a replica there serves") {
   a.member.zone = "x";
   b.member.zone = "y";

@@ -294,6 +294,7 @@ void Relay::adopt_new_server() {
     say_farewell(hub_, std::move(backend_.stream));
   }
   backend_ = std::move(move_->dial->backend);
+  listed_.set(backend_.endpoint, process(), client_.stream->socket());
   const bool first = snapshot.goes_first();
   auto origin = snapshot.server_start;
   move_ = std::make_unique<Move>();

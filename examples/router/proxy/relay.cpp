@@ -39,6 +39,7 @@ Relay::Relay(Hub& hub, Client client, Backend backend, Parameters reported)
       conversation_(std::move(reported)) {
   client_.stream->owner = backend_.stream->owner = this;
   client_.stream->reset_if_killed();
+  listed_.set(backend_.endpoint, process(), client_.stream->socket());
   surveyed_.number = survey();  // otherwise new sessions could keep a survey going for ever
 }
 

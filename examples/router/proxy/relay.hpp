@@ -2,6 +2,7 @@
 // when that server must be left. README.md in this folder has the stages.
 #pragma once
 
+#include "client_list.hpp"
 #include "proxy/arrival.hpp"
 #include "proxy/farewell.hpp"
 #include "proxy/snapshot.hpp"
@@ -83,6 +84,7 @@ class Relay final : public Task {
   bool cancelled_begin_ = false;  // and no statement has come since
   bool leaves_ = false;           // the client has sent Terminate
   Time last_answer_{};
+  ListedClient listed_;
 
   // The last survey that has dealt with this session.
   struct Surveyed {

@@ -1,0 +1,29 @@
+// Which client each session of this process has, for `spiloctl sessions`. The proxy's thread writes
+// the list, and the links read it.
+#pragma once
+
+#include <cstdint>
+#include <set>
+#include <utility>
+
+#include "routing.hpp"
+
+namespace router {
+
+// The keys of advisory locks, as libspilo/src/pg/routers/README.md describes them.
+using ClientLocks = std::set<std::pair<std::int32_t, std::int32_t>>;
+ClientLocks locks_of_clients(const Endpoint& server);
+
+// An entry of the list, for as long as this object exists.
+class ListedClient {
+ public:
+  ListedClient() = default;
+  ListedClient(const ListedClient&) = delete;
+  ListedClient& operator=(const ListedClient&) = delete;
+  ~ListedClient();
+
+  // `process` on `server` serves the client at the other end of `socket`.
+  void set(const Endpoint& server, int process, int socket);
+};
+
+}  // namespace router
