@@ -290,10 +290,20 @@ std::string service_info(const json::Value& document, WallTime now) {
           out += fmt::format(" {}: {}\n", member.get_string("name"), problem);
       if (const auto lacks = lacks_in(member.find("unfit")); !lacks.empty())
         out += fmt::format(" {} lacks {}\n", member.get_string("name"), list_of_lacks(lacks));
+      // Less than that is usual under load.
+      if (const auto delay = member.get_int("replay_delay"); delay >= 5)
+        out += fmt::format(" {}: its replay is {} s behind\n", member.get_string("name"), *delay);
+      if (const auto version = member.get_string("pending_version"); !version.empty())
+        out += fmt::format(
+            " {}: PostgreSQL {} is installed, but does not run. Run `spiloctl restart "
+            "--rolling`\n",
+            member.get_string("name"),
+            version);
       out += backup_lines(member, now);
     }
-  if (const auto problem = document.get_string("zone_problem"); !problem.empty())
-    out += " Now: " + problem + "\n";
+  for (const char* key : {"zone_problem", "vacant_zones"})
+    if (const auto problem = document.get_string(key); !problem.empty())
+      out += " Now: " + problem + "\n";
   out += verification_lines(document, now);
   if (document.get_bool("pause")) out += " Maintenance mode: on\n";
   if (const auto* list = document.find("members"); list && list->as_array())

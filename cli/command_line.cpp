@@ -8,8 +8,10 @@
 #include <cstdlib>
 #include <functional>
 #include <memory>
+#include <span>
 
 #include "cli/commands/commands.hpp"
+#include "control/base/command_record.hpp"
 #include "model/spelling.hpp"
 #include "spilo/version.hpp"
 
@@ -50,6 +52,7 @@ struct Line {  // the command line as it is being read
   VerbOptions verb;
   std::string format;
   std::function<Exit(App&)> chosen;
+  std::string text;  // for the list of events; empty: the command changes nothing in a cluster
 };
 
 // The help shows positional arguments by their shape, such as "[CLUSTER]".
@@ -66,6 +69,22 @@ class HelpText : public CLI::Formatter {
   }
 };
 
+// The command without its secrets: a setting or a shell command can contain one.
+std::string text_of_command(const CLI::App& command) {
+  auto text = command.get_name();
+  for (const auto* option : command.get_options()) {
+    if (option->count() == 0 || option->get_name() == "--reason") continue;
+    if (!option->get_positional()) text += " " + option->get_name();
+    const auto type = option->get_type_name();
+    constexpr std::array<std::string_view, 10> harmless_types = {
+        "MEMBER", "ZONE", "ROLE", "WHEN", "VERSION", "SEC", "TIME", "PORT", "SLOT", "PLACE"};
+    if (option->get_positional() ||
+        std::ranges::count(harmless_types, type.substr(0, type.find(':'))) > 0)
+      for (const auto& value : option->results()) text += " " + value;
+  }
+  return text;
+}
+
 class Builder {
  public:
   Builder(CLI::App& root, Line& line) : root_(root), line_(line) {}
@@ -79,7 +98,8 @@ class Builder {
     sub->footer(
         std::string("Examples:\n") + examples +
         "\n`spiloctl --help` lists the options of all commands, such as -c, and the exit codes.");
-    sub->callback([this, function = std::move(function)] {
+    sub->callback([this, sub, function = std::move(function)] {
+      if (sub->get_option_no_throw("--reason") != nullptr) line_.text = text_of_command(*sub);
       line_.chosen = [this, function](App& app) { return function(app, line_.verb); };
     });
     return *sub;
@@ -131,6 +151,13 @@ class Builder {
   void no_wait(CLI::App& sub) {
     sub.add_flag("--no-wait", line_.verb.no_wait, "return as soon as the request is accepted");
   }
+  void newest(CLI::App& sub, const char* text) {
+    sub.add_option("--since", line_.verb.since, "back from now (30min, 2h), or a timestamp")
+        ->type_name("WHEN");
+    sub.add_option("-n,--lines", line_.verb.lines, text)
+        ->check(CLI::PositiveNumber)
+        ->type_name("N");
+  }
   Line& line() noexcept { return line_; }
 
  private:
@@ -171,11 +198,7 @@ void add_views(Builder& make) {
                 "  spiloctl why\n  spiloctl why --since 10min\n  spiloctl why -e demo node1\n",
                 why);
   make.members(reasons);
-  reasons.add_option("--since", v.since, "back from now (30min, 2h), or a timestamp")
-      ->type_name("WHEN");
-  reasons.add_option("-n,--lines", v.lines, "only the newest N decisions")
-      ->check(CLI::PositiveNumber)
-      ->type_name("N");
+  make.newest(reasons, "only the newest N decisions");
   reasons.add_flag("-e,--extended", v.extended, "with the event and the facts of each decision");
   make.format(reasons, "pretty (the default), json or yaml");
 
@@ -248,6 +271,28 @@ void add_views(Builder& make) {
   auto& sentences = make.verb(
       "rules", "List the rules that decisions name, in their order", "  spiloctl rules\n", rules);
   make.format(sentences, "text (the default), pretty, tsv, json or yaml");
+}
+
+void add_activity(Builder& make) {
+  auto& past = make.verb("events",
+                         "Show the commands, and each change of the leader or of a setting",
+                         "  spiloctl events --since 2h\n  spiloctl events -f json\n",
+                         show_events);
+  make.cluster(past);
+  make.newest(past, "only the newest N events");
+  make.format(past, "text (the default), pretty, tsv, json or yaml");
+
+  auto& present = make.verb("sessions",
+                            "Show the sessions, with their real clients and their blockers",
+                            "  spiloctl sessions --blocked   exit code 5: the list is incomplete\n"
+                            "  spiloctl sessions demo node2\n",
+                            show_sessions);
+  make.members(present);
+  make.role(present);
+  present.add_flag("--blocked",
+                   make.line().verb.blocked,
+                   "only sessions that wait for a lock, and their blockers");
+  make.format(present, "pretty (the default), tsv, json or yaml");
 }
 
 void add_handovers(Builder& make) {
@@ -420,6 +465,13 @@ void add_actions(Builder& make) {
     make.cluster(sub);
     sub.add_flag("--wait", v.wait, "wait until all members have applied it");
   }
+  auto& gone = make.verb("remove-member",
+                         "Forget a member that is gone for good, and drop its slots",
+                         "  spiloctl remove-member node3\n",
+                         forget_member);
+  make.words(gone, "the member; before it the cluster, if needed", "[CLUSTER] MEMBER");
+  make.force(gone);
+
   auto& forget = make.verb(
       "remove",
       "Delete all that the store knows about a cluster; the databases stay. Stop its nodes first",
@@ -502,6 +554,16 @@ void add_global(CLI::App& root, GlobalOptions& global) {
       "--compat", global.compat, "exit codes and texts of patronictl; also by SPILOCTL_COMPAT=1");
 }
 
+// Each command that can change a cluster gets this option, and is then recorded as an event.
+void add_reasons(CLI::App& root, std::size_t views, std::string& reason) {
+  const auto commands = root.get_subcommands([](CLI::App*) { return true; });
+  for (auto* command : std::span(commands).subspan(views))
+    if (const auto& name = command->get_name();
+        name != "lock" && name != "show-config" && name != "completion" && name != "remove")
+      command->add_option("--reason", reason, "for `spiloctl events`; default: $SPILOCTL_REASON")
+          ->type_name("TEXT");
+}
+
 std::unique_ptr<CLI::App> make_parser(Line& line, std::unique_ptr<Builder>& builder) {
   auto root = std::make_unique<CLI::App>(about, line.global.program);
   root->formatter(std::make_shared<HelpText>());
@@ -511,12 +573,15 @@ std::unique_ptr<CLI::App> make_parser(Line& line, std::unique_ptr<Builder>& buil
   add_global(*root, line.global);
   builder = std::make_unique<Builder>(*root, line);
   add_views(*builder);
+  add_activity(*builder);
+  const auto views = root->get_subcommands([](CLI::App*) { return true; }).size();
   add_handovers(*builder);
   add_upgrade(*builder);
   add_standby(*builder);
   add_actions(*builder);
   add_lock(*builder);
   add_config(*builder);
+  add_reasons(*root, views, line.verb.reason);
   return root;
 }
 
@@ -585,7 +650,19 @@ Exit run_verb(Line& line, Terminal& terminal) {
   }
   require_role(line.verb.role);
   App app(line.global, terminal);
-  return line.chosen(app);
+  if (line.text.empty()) return line.chosen(app);
+
+  const char* reason = std::getenv("SPILOCTL_REASON");
+  if (line.verb.reason.empty() && reason != nullptr) line.verb.reason = reason;
+  CommandRecord record(app, line.text, line.verb.reason);
+  try {
+    const auto code = line.chosen(app);
+    record.finish(code);
+    return code;
+  } catch (const Stop& stop) {
+    record.finish(stop.code());
+    throw;
+  }
 }
 
 }  // namespace

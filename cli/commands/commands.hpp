@@ -32,6 +32,8 @@ struct VerbOptions {
   std::string candidate;
   std::string site;
   std::string scheduled;
+  std::string reason;
+  bool blocked = false;  // of the command `sessions`
   // Options of the command `restart`.
   bool any = false;
   bool pending = false;
@@ -59,7 +61,7 @@ struct VerbOptions {
   std::string database;
   std::string delimiter = "\t";
   bool ask_password = false;
-  // Options of the command `why`.
+  // Options of the commands `why` and `events`.
   std::string since;
   int lines = 0;
   // Options of the command `upgrade`.
@@ -90,6 +92,7 @@ Exit rolling_restart(App& app, const VerbOptions& options);
 Exit reinit(App& app, const VerbOptions& options);
 Exit reload(App& app, const VerbOptions& options);
 Exit flush(App& app, const VerbOptions& options);
+Exit forget_member(App& app, const VerbOptions& options);
 
 Exit pause(App& app, const VerbOptions& options);
 Exit resume(App& app, const VerbOptions& options);
@@ -100,6 +103,8 @@ Exit demote_cluster(App& app, const VerbOptions& options);
 Exit promote_cluster(App& app, const VerbOptions& options);
 
 Exit why(App& app, const VerbOptions& options);
+Exit show_events(App& app, const VerbOptions& options);
+Exit show_sessions(App& app, const VerbOptions& options);
 Exit examine_cluster(App& app, const VerbOptions& options);
 Exit check_store(App& app, const VerbOptions& options);
 Exit remove(App& app, const VerbOptions& options);
@@ -109,6 +114,16 @@ Exit completion(App& app, const VerbOptions& options);
 // In most commands the first positional argument is the cluster, and the others are its members.
 std::string cluster_word(const VerbOptions& options);
 std::vector<std::string> member_words(const VerbOptions& options);
+
+// The time that --since names, or the earliest one without that option. Throws Stop.
+WallTime since_of(const App& app, const VerbOptions& options);
+
+// Applies --since and --lines to a list whose oldest element comes first.
+template <class Timed>
+void keep_newest(std::vector<Timed>& list, WallTime since, int lines) {
+  std::erase_if(list, [since](const Timed& one) { return one.time < since; });
+  if (lines > 0 && std::ssize(list) > lines) list.erase(list.begin(), list.end() - lines);
+}
 
 // Throws Stop with a usage error unless `role` is leader, primary, standby-leader, replica,
 // standby, any or empty.

@@ -9,6 +9,7 @@
 #include "config/yaml.hpp"
 #include "control/administer/patch_config.hpp"
 #include "control/base/cluster.hpp"
+#include "model/zones.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -92,6 +93,9 @@ Exit edit_config(App& app, const VerbOptions& options) {
   // If the whole document is replaced, check all of it, not only what has changed.
   require_valid(options.replace_file.empty() ? before : json::Value::object(), after);
   for (const auto& warning : warnings_of_change(before, after)) app.note("Warning: " + warning);
+  if (const auto next = parse_dynamic_config(after); next && !app.options().compat)
+    if (const auto vacant = vacant_zones(*next, picture.view); !vacant.empty())
+      app.note("Warning: " + vacant);
   const bool from_stdin = options.apply_file == "-" || options.replace_file == "-";
   if (from_stdin && !options.force) {
     app.say("Use --force option to apply changes");

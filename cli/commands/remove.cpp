@@ -1,9 +1,10 @@
-// The command `remove`: deletes everything that the store has about a cluster.
+// The commands `remove` and `remove-member`: they make the store forget a cluster, or one member.
 #include <fmt/format.h>
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 #include "control/administer/removal.hpp"
+#include "control/members/remove_member.hpp"
 
 namespace spilo::cli {
 
@@ -42,6 +43,24 @@ Exit remove(App& app, const VerbOptions& options) {
   remove_cluster(cluster);
   if (!app.options().compat) app.say(fmt::format("Cluster {} is removed.", cluster.name()));
   return Exit::done;
+}
+
+Exit forget_member(App& app, const VerbOptions& options) {
+  if (options.words.empty() || options.words.size() > 2)
+    throw WrongArguments("Name one member: `spiloctl remove-member [CLUSTER] MEMBER`");
+  const auto& name = options.words.back();
+  Cluster cluster(app, load_settings(app), options.words.size() == 2 ? cluster_word(options) : "");
+  Picture picture = cluster.load();
+  require_members(cluster, picture.view);
+  if (!options.force) {
+    show_members(app, cluster, picture);
+    if (!app.confirm(fmt::format(
+            "Drop the slots of {}? If it returns, it may need a new base backup", name)))
+      throw Aborted("");
+    picture = cluster.load();
+  }
+  const InterruptNotice notice(request_goes_on, app.options().compat);
+  return app.tell(remove_member(cluster, picture.view, name));
 }
 
 }  // namespace spilo::cli

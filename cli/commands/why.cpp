@@ -64,26 +64,23 @@ void print_story(App& app, const std::vector<ReportedDecision>& decisions, bool 
 
 }  // namespace
 
+WallTime since_of(const App& app, const VerbOptions& options) {
+  if (options.since.empty()) return WallTime::min();
+  if (const auto since = parse_since(options.since, app.clock().wall_now())) return *since;
+  throw Stop(Exit::usage,
+             fmt::format("--since {}: give a time back from now (30min, 2h) or a point of time "
+                         "(2026-05-06T07:08)",
+                         options.since));
+}
+
 Exit why(App& app, const VerbOptions& options) {
   Overview overview(app, load_settings(app), cluster_word(options));
   const Picture picture = overview.load();
   auto& cluster = overview.cluster();
   const auto members = select_members(cluster, picture.view, "", member_words(options));
-  std::optional<WallTime> since;
-  if (!options.since.empty()) {
-    since = parse_since(options.since, app.clock().wall_now());
-    if (!since)
-      throw Stop(Exit::usage,
-                 fmt::format("--since {}: give a time back from now (30min, 2h) or a point of time "
-                             "(2026-05-06T07:08)",
-                             options.since));
-  }
-
+  const auto since = since_of(app, options);
   auto [story, present, silent] = ask_why(cluster, members);
-  if (since) std::erase_if(story, [&](const ReportedDecision& one) { return one.time < *since; });
-  const auto lines = static_cast<std::size_t>(std::max(options.lines, 0));
-  if (lines > 0 && story.size() > lines)
-    story.erase(story.begin(), story.end() - static_cast<std::ptrdiff_t>(lines));
+  keep_newest(story, since, options.lines);
 
   json::Value list = json::Value::array();
   for (const auto& decision : story) list.push(as_json(decision));
@@ -94,7 +91,7 @@ Exit why(App& app, const VerbOptions& options) {
   else
     print_story(app, story, options.extended);
   auto of_cluster = overview.outage();
-  for (const char* key : {"zone_problem", "upgrade"})
+  for (const char* key : {"vacant_zones", "zone_problem", "upgrade"})
     if (const auto text = picture.document.get_string(key); !text.empty())
       of_cluster.insert(0, "Now: " + text + "\n");
   if (const auto failback = state_of_failback(cluster, picture.view); !failback.empty())

@@ -21,6 +21,10 @@ TEST_CASE("Client and the C interface have each cluster operation of spiloctl") 
       BY_CALL("dsn", leader(), state),
       BY_CALL("history", history(), history),
       BY_CALL("why", why(), why),
+      BY_CALL("events", events(), events),
+      BY_CALL("sessions", sessions(), sessions),
+      BY_FIELD("sessions --blocked", Client::Session::blocked_by),
+      BY_CALL("remove-member", remove_member("n3"), remove_member),
       BY_CALL("version", versions(), versions),
       BY_CALL("switchover", switchover(), switchover),
       BY_CALL("switchover --no-terminate", switchover("", {.no_terminate = true}), switchover_with),
@@ -63,11 +67,16 @@ TEST_CASE("Client and the C interface have each cluster operation of spiloctl") 
   // A program runs SQL with its own driver. The other commands use no cluster.
   const std::set<std::string> not_operations = {
       "query", "rules", "completion", "check-store", "lock"};
-  // These options choose members, shape the output, or control questions and waiting.
+  // These options choose members, shape the output, control questions and waiting, or give
+  // the reason of any change.
   const std::set<std::string> general = {
-      "--any",   "--candidate", "--extended", "--force",     "--format", "--help",    "--leader",
-      "--lines", "--master",    "--member",   "--no-wait",   "--output", "--primary", "--quiet",
-      "--role",  "--since",     "--timeout",  "--timestamp", "--wait",   "--watch"};
+      "--any",       "--candidate", "--extended",
+      "--force",     "--format",    "--help",
+      "--leader",    "--lines",     "--master",
+      "--member",    "--no-wait",   "--output",
+      "--primary",   "--quiet",     BY_CALL("--reason", with_reason(""), with_reason),
+      "--role",      "--since",     "--timeout",
+      "--timestamp", "--wait",      "--watch"};
 
   const auto require = [&](const std::string& words) {
     CHECK_MESSAGE(in_client.erase(words) == 1,

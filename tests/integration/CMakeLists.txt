@@ -75,6 +75,9 @@ endforeach()
 add_test(NAME integration_bad_input COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/bad_input.sh $<TARGET_FILE_DIR:spilod>)
 set_tests_properties(integration_bad_input PROPERTIES LABELS slow TIMEOUT 900 COST 30)
 
+add_test(NAME integration_operating COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/operating.sh $<TARGET_FILE_DIR:spilod>)
+set_tests_properties(integration_operating PROPERTIES LABELS slow TIMEOUT 900 COST 60)
+
 add_test(NAME integration_doctor COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/doctor.sh $<TARGET_FILE_DIR:spilod>)
 set_tests_properties(integration_doctor PROPERTIES LABELS slow TIMEOUT 900 COST 30 SKIP_RETURN_CODE 77)
 

@@ -41,6 +41,10 @@ int spilo_client_abort_upgrade(spilo_client*, int64_t, char**);
 int spilo_client_rolling_restart(
     spilo_client*, const char* const*, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_doctor(spilo_client*, int64_t, char**, char**);
+int spilo_client_with_reason(spilo_client*, const char*, spilo_client**, char**);
+int spilo_client_events(spilo_client*, int64_t, char**, char**);
+int spilo_client_sessions(spilo_client*, int64_t, char**, char**);
+int spilo_client_remove_member(spilo_client*, const char*, int64_t, char**, char**);
 void spilo_client_cancel(spilo_client*);
 int spilo_client_clone(spilo_client*, spilo_client**, char**);
 int spilo_client_cluster(spilo_client*, char**, char**);

@@ -250,6 +250,44 @@ class Client {
     std::vector<std::string> notes;   ///< For example, that a member or the store does not answer.
   };
 
+  /// A command, or a change of the leader or of a setting. An empty text is unknown or absent.
+  struct Event {
+    Time time;              ///< By the clock of the machine that has recorded it.
+    std::string kind;       ///< "command", "setting" or "leader". A later release can add kinds.
+    std::string what;       ///< The command, or the name of the setting.
+    std::string old_value;  ///< Of the setting, or the old leader. A secret is "<hidden>".
+    std::string new_value;  ///< Of the setting, or the new leader.
+    std::string outcome;    ///< "done", "refused", "failed" or "unknown". Empty: not reported yet.
+    std::string user;       ///< As the client has named it.
+    std::string login;      ///< The user of the REST interface, which a member has verified.
+    std::string address;    ///< The client's address or host name.
+    std::string node;       ///< The member that has taken the request.
+    std::string reason;     ///< From the user, or the cause of a change of the leader.
+  };
+
+  /// A session of PostgreSQL. An empty text is unknown or absent.
+  struct Session {
+    std::string member;       ///< The member whose server has the session.
+    int pid = 0;              ///< Its process on that server.
+    std::string user;         ///< Its role.
+    std::string database;     ///< Its database.
+    std::string application;  ///< `application_name`, or the kind of a background process.
+    std::string client;       ///< The real client's address, or "local" for a Unix socket.
+    int port = 0;             ///< The client's port. 0: none.
+    std::string router;       ///< The address of the router in between.
+    std::string state;        ///< As in `pg_stat_activity`.
+    std::string statement;    ///< The first word of its last statement.
+    std::int64_t transaction_seconds = -1;  ///< The age of its transaction. -1: it has none.
+    std::string waits_for;                  ///< Such as "Lock:relation".
+    std::vector<int> blocked_by;  ///< Processes on the same server. 0: a prepared transaction.
+  };
+
+  /// The answer of sessions().
+  struct Sessions {
+    std::vector<Session> sessions;   ///< For each member, the oldest transaction first.
+    std::vector<std::string> notes;  ///< Why the list is incomplete. Empty: it is complete.
+  };
+
   /// The software that a member runs.
   struct MemberVersion {
     std::string member;    ///< The name of the member.
@@ -358,6 +396,8 @@ class Client {
   Expected<std::vector<std::string>> clusters(TimeLimit limit = to_read) const;
   /// A client of another cluster, with the same store, passwords and certificates.
   [[nodiscard]] Client for_cluster(const std::string& name) const;
+  /// A copy whose changes have this reason in events(). The status page shows it without a login.
+  [[nodiscard]] Client with_reason(const std::string& reason) const;
 
   /// Reads the cluster from the store.
   Expected<State> state(TimeLimit limit = to_read) const;
@@ -370,6 +410,10 @@ class Client {
   /// Asks the members what they have decided, and why. A client from a node's file also gets this
   /// answer while the store is unavailable. Fails if no member tells its decisions.
   Expected<Explanation> why(TimeLimit limit = to_read) const;
+  /// The latest commands and changes, the oldest first.
+  Expected<std::vector<Event>> events(TimeLimit limit = to_read) const;
+  /// Asks the members for their sessions, with the same credentials as for a change.
+  Expected<Sessions> sessions(TimeLimit limit = to_change) const;
   /// Asks the members for their versions.
   Expected<std::vector<MemberVersion>> versions(TimeLimit limit = to_read) const;
 
@@ -420,6 +464,10 @@ class Client {
   Expected<void> reload(const std::string& member, TimeLimit limit = to_change) const;
   /// Replaces the data of a replica with a new base backup, and waits until it gets WAL again.
   Expected<void> reinit(const std::string& member, const ReinitOptions& options = {}) const;
+  /// Forgets a member that is gone, and drops its slots. Returns warnings about what this means for
+  /// commits. Code::conflict: it lives, or is still needed. Code::not_found: nothing of it is left.
+  Expected<std::vector<std::string>> remove_member(const std::string& member,
+                                                   TimeLimit limit = to_change) const;
 
   /// Turns automatic failover off, and waits until all members have confirmed this. The cluster may
   /// be paused already. Code::ambiguous names the members that have not confirmed in time.

@@ -309,6 +309,18 @@ int spilo_client_for_cluster(spilo_client* client,
                              spilo_client** other,
                              char** error);
 
+/// Makes a client whose changes have this reason in the events. Cancelling one of the two cancels both.
+int spilo_client_with_reason(spilo_client* client,
+                             const char* reason,
+                             spilo_client** other,
+                             char** error);
+
+/// Reads the latest commands and changes. `*json` is a list, the oldest first. Its objects have the
+/// fields of spilo::Client::Event, with `time_ms` for the time.
+int spilo_client_events(spilo_client* client, int64_t limit_ms, char** json, char** error);
+/// Asks the members for their sessions. `*json` is an object like spilo::Client::Sessions.
+int spilo_client_sessions(spilo_client* client, int64_t limit_ms, char** json, char** error);
+
 /// Reads the promotions of the past.
 int spilo_client_history(spilo_client* client,
                          int64_t limit_ms,
@@ -386,6 +398,9 @@ int spilo_client_rolling_restart(spilo_client* client,
                                  char** error);
 /// Checks whether the cluster is fit for production. `*json` is the list of `spiloctl doctor -f json`.
 int spilo_client_doctor(spilo_client* client, int64_t limit_ms, char** json, char** error);
+/// Forgets a member that is gone, and drops its slots. `*warnings` has one line for each warning.
+int spilo_client_remove_member(
+    spilo_client* client, const char* member, int64_t limit_ms, char** warnings, char** error);
 /// Makes a member read its configuration file again.
 int spilo_client_reload(spilo_client* client, const char* member, int64_t limit_ms, char** error);
 /// Replaces the data of a replica with a new base backup, and waits until it gets WAL again.

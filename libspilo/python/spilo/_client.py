@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 from ctypes import Array, byref, c_char_p
-from datetime import datetime
+from datetime import datetime, timezone
 from typing import Any
 
 from . import _c as c
@@ -15,12 +15,15 @@ from ._errors import InvalidArgumentError, opening_file
 from ._library import Handle, take_text
 from ._values import (
     Access,
+    ClusterEvent,
     Explanation,
     Finding,
     FindingLevel,
     MemberVersion,
     Path,
     Risks,
+    Session,
+    Sessions,
     State,
     TimelineSwitch,
 )
@@ -90,6 +93,12 @@ class Client(Caller):
         other._at_cancel = self._at_cancel
         return other
 
+    def with_reason(self, reason: str) -> "Client":
+        """A client whose changes have this reason in events(). Cancelling one cancels both."""
+        other = Client(c.client_with_reason(self._use(), reason))
+        other._at_cancel = self._at_cancel
+        return other
+
     def state(self, *, timeout: float | None = 10) -> State:
         """Reads the leader, the members and the scheduled operations from the store."""
         return self._read(c.client_state, timeout=timeout)
@@ -97,6 +106,29 @@ class Client(Caller):
     def watch(self) -> Watch:
         """Yields the present state, and then each change. A change of only `lag` does not count."""
         return Watch([self])
+
+    def events(self, *, timeout: float | None = 10) -> tuple[ClusterEvent, ...]:
+        """The latest commands and changes, the oldest first."""
+        return tuple(
+            ClusterEvent(
+                time=datetime.fromtimestamp(row.pop("time_ms") / 1000, timezone.utc),
+                **_known_fields(ClusterEvent, row),
+            )
+            for row in json.loads(self._read(c.client_events, timeout=timeout))
+        )
+
+    def sessions(self, *, timeout: float | None = 30) -> Sessions:
+        """Asks the members for their sessions."""
+        found = json.loads(self._read(c.client_sessions, timeout=timeout))
+        for row in found["sessions"]:
+            age = row["transaction_seconds"]
+            row["transaction_seconds"] = None if age < 0 else age
+            row["port"] = row["port"] or None
+            row["blocked_by"] = tuple(row["blocked_by"])
+        return Sessions(
+            sessions=tuple(Session(**_known_fields(Session, row)) for row in found["sessions"]),
+            notes=tuple(found["notes"]),
+        )
 
     def history(self, *, timeout: float | None = 10) -> tuple[TimelineSwitch, ...]:
         """The promotions of the past, the oldest first."""
@@ -255,6 +287,10 @@ class Client(Caller):
         """Makes a member read its configuration file again."""
         self._change(c.client_reload, member, timeout=timeout)
 
+    def remove_member(self, member: str, *, timeout: float | None = 30) -> tuple[str, ...]:
+        """Forgets a member that is gone, and drops its slots. Returns warnings about commits."""
+        return self._change(c.client_remove_member, member, timeout=timeout)
+
     def reinit(
         self,
         member: str,
@@ -359,6 +395,12 @@ class Client(Caller):
     def remove(self, *, leader: str | None = None, timeout: float | None = 30) -> None:
         """Deletes all keys of the cluster from the store. While a member leads, name it."""
         self._change(c.client_remove, leader, timeout=timeout)
+
+
+def _known_fields(kind: type, row: dict[str, Any]) -> dict[str, Any]:
+    # A newer library can have further fields.
+    known = kind.__annotations__
+    return {name: None if value == "" else value for name, value in row.items() if name in known}
 
 
 def _flag(flag: int, wanted: bool) -> int:

@@ -191,3 +191,47 @@ class Finding:
     member: str | None  # None: the cluster as a whole.
     problem: str  # What is wrong, or why it was not checked.
     fix: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class ClusterEvent:
+    """A command, or a change of the leader or of a setting."""
+
+    time: datetime
+    kind: str  # "command", "setting" or "leader".
+    what: str | None  # The command, or the name of the setting.
+    old_value: str | None  # Of the setting, or the old leader. A secret is "<hidden>".
+    new_value: str | None
+    outcome: str | None  # "done", "refused", "failed" or "unknown".
+    user: str | None  # As the client has named it.
+    login: str | None  # The user of the REST interface, which a member has verified.
+    address: str | None
+    node: str | None  # The member that has taken the request.
+    reason: str | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Session:
+    """A session of PostgreSQL."""
+
+    member: str
+    pid: int
+    user: str | None
+    database: str | None
+    application: str | None
+    client: str | None  # The real client's address, or "local" for a Unix socket.
+    port: int | None
+    router: str | None  # The address of the router in between.
+    state: str | None
+    statement: str | None  # The first word of its last statement.
+    transaction_seconds: int | None
+    waits_for: str | None  # Such as "Lock:relation".
+    blocked_by: tuple[int, ...]  # Processes on the same server. 0: a prepared transaction.
+
+
+@dataclass(frozen=True, kw_only=True)
+class Sessions:
+    """The answer of Client.sessions()."""
+
+    sessions: tuple[Session, ...]
+    notes: tuple[str, ...]  # Why the list is incomplete.

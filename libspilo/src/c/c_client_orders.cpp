@@ -110,6 +110,17 @@ int spilo_client_flush_restart(spilo_client* client,
   });
 }
 
+int spilo_client_remove_member(
+    spilo_client* client, const char* member, int64_t limit_ms, char** warnings, char** error) {
+  const auto remove = [&] {
+    const auto* name = given(member, "member");
+    give_text(
+        warnings,
+        as_lines(value_of(given(client, "client")->remove_member(name, TimeLimit(limit_ms)))));
+  };
+  return guarded(error, remove, warnings);
+}
+
 int spilo_client_reload(spilo_client* client, const char* member, int64_t limit_ms, char** error) {
   return guarded(error, [&] {
     value_of(given(client, "client")->reload(given(member, "member"), TimeLimit(limit_ms)));

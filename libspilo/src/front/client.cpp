@@ -11,6 +11,7 @@
 #include "control/handover/lost_commits.hpp"
 #include "control/handover/withdraw.hpp"
 #include "model/codec.hpp"
+#include "model/zones.hpp"
 
 namespace spilo {
 
@@ -90,6 +91,16 @@ Expected<void> change_pause(ClientCall& call, bool wanted) {
                              fmt::join(behind, ", "))};
 }
 
+std::vector<std::string> warnings_for(const ClientCall& call,
+                                      const json::Value& before,
+                                      const json::Value& after) {
+  auto out = control::warnings_of_change(before, after);
+  if (const auto config = parse_dynamic_config(after))
+    out.push_back(vacant_zones(*config, call.picture.view));
+  std::erase(out, std::string());
+  return out;
+}
+
 Expected<std::vector<std::string>> change_config(ClientCall& call, const json::Value& patch) {
   const auto& before = control::require_config(call.cluster, call.picture);
   control::require_room(call.cluster, patch);  // merging many keys is slow
@@ -98,7 +109,7 @@ Expected<std::vector<std::string>> change_config(ClientCall& call, const json::V
   control::require_room(call.cluster, after);
   control::require_valid(before, after);
   const auto refusal = control::patch_config(call.cluster, call.picture, patch);
-  if (!refusal) return control::warnings_of_change(before, after);
+  if (!refusal) return warnings_for(call, before, after);
   return front::failure_of(
       control::refusal_of(control::exit_of_refusal(call, *refusal),
                           "a member has not accepted the change: " + control::brief(*refusal),
@@ -197,7 +208,7 @@ Expected<std::vector<std::string>> Client::replace_config(const std::string& con
     control::require_valid(nothing, *after);
     control::replace_config(call.cluster, call.picture, *after);
     const auto& before = call.picture.view.config;
-    return Expected(control::warnings_of_change(before ? before->document : nothing, *after));
+    return Expected(warnings_for(call, before ? before->document : nothing, *after));
   });
 }
 

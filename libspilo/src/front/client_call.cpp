@@ -33,12 +33,21 @@ std::shared_ptr<boost::asio::io_context> event_loop(const std::shared_ptr<Cancel
 
 ClientCaller::ClientCaller(control::Settings of_client,
                            const std::shared_ptr<CancelSwitch>& cancel,
-                           TimeLimit limit)
+                           TimeLimit limit,
+                           const char* name,
+                           std::string reason)
     : Caller(false, event_loop(cancel), &cancel->cancelled()),
       settings(std::move(of_client)),
       deadline(in(span_of(limit))),
-      listener_(cancel, io()) {
+      listener_(cancel, io()),
+      record_(*this, fmt::format("Client::{}", name), std::move(reason)) {
   end_at(deadline);
+}
+
+void ClientCaller::finish(const Failure* failure) {
+  using control::Exit;
+  if (failure == nullptr) return record_.finish(Exit::done);
+  record_.finish(failure->code == Code::ambiguous ? Exit::unknown : Exit::error);
 }
 
 void ClientCaller::require_time() const {
@@ -63,12 +72,15 @@ void ClientCaller::phase(const ReportedDecision& decision, WallTime start) {
 
 ClientCall::ClientCall(control::Settings of_client,
                        const std::shared_ptr<CancelSwitch>& cancel,
-                       TimeLimit limit)
-    : ClientCaller(std::move(of_client), cancel, limit),
+                       TimeLimit limit,
+                       const char* name,
+                       std::string reason)
+    : ClientCaller(std::move(of_client), cancel, limit, name, std::move(reason)),
       cluster(*this, settings, cluster_name()),
       picture(cluster.require(wait(cluster.read(deadline)))) {}
 
 const Member& require_member(const ClientCall& call, const std::string& name) {
+  call.record->add_word(name);
   if (const auto* member = call.picture.view.member(NodeName(name))) return *member;
   throw control::Stop(control::Exit::error,
                       fmt::format("cluster {} has no member '{}'; its members are: {}",

@@ -7,15 +7,22 @@
 #include <type_traits>
 
 #include "client_impl.hpp"
+#include "control/base/command_record.hpp"
 #include "failure.hpp"
 
 namespace spilo::front {
 
 class ClientCaller : public control::Caller {
  public:
+  // `name` and `reason` are for the list of events.
   ClientCaller(control::Settings of_client,
                const std::shared_ptr<CancelSwitch>& cancel,
-               TimeLimit limit);
+               TimeLimit limit,
+               const char* name,
+               std::string reason);
+
+  // Records the outcome, if the call has sent a change. `failure` is null after a success.
+  void finish(const Failure* failure);
 
   // A check that had no time to ask the members proves nothing, so call this after the checks.
   void require_time() const;
@@ -33,6 +40,7 @@ class ClientCaller : public control::Caller {
 
  private:
   CancelSwitch::Listener listener_;
+  control::CommandRecord record_;
 };
 
 // A call with the cluster as it was at the beginning of the call.
@@ -40,7 +48,9 @@ class ClientCall final : public ClientCaller {
  public:
   ClientCall(control::Settings of_client,
              const std::shared_ptr<CancelSwitch>& cancel,
-             TimeLimit limit);
+             TimeLimit limit,
+             const char* name,
+             std::string reason);
 
   control::Cluster cluster;
   control::Picture picture;
@@ -54,15 +64,22 @@ Failure failure_of_cancellation(bool may_have_changed);
 
 // Runs `work` with a ClientCaller or a ClientCall. `impl` is the private Client::Impl.
 template <class Call, class Impl, class Work>
-std::invoke_result_t<Work, Call&> run_call(const Impl& impl, TimeLimit limit, Work work) {
+std::invoke_result_t<Work, Call&> run_call(const Impl& impl,
+                                           TimeLimit limit,
+                                           Work work,
+                                           const char* name = __builtin_FUNCTION()) {
   if (impl.cancel->cancelled()) return failure_of_cancellation(false);
 
   std::optional<Call> call;
   try {
-    call.emplace(impl.settings, impl.cancel, limit);
-    return work(*call);
+    call.emplace(impl.settings, impl.cancel, limit, name, impl.reason);
+    auto outcome = work(*call);
+    call->finish(outcome ? nullptr : &outcome.error());
+    return outcome;
   } catch (const control::Stop& stop) {
-    return failure_of(stop);
+    auto failure = failure_of(stop);
+    if (call) call->finish(&failure);
+    return failure;
   } catch (const control::Cancelled&) {
     return failure_of_cancellation(call && call->may_have_changed());
   } catch (const std::runtime_error& error) {
@@ -73,14 +90,18 @@ std::invoke_result_t<Work, Call&> run_call(const Impl& impl, TimeLimit limit, Wo
 
 // Like run_call(), but the cluster must exist.
 template <class Impl, class Work>
-auto call_cluster(const Impl& impl, TimeLimit limit, Work work) {
+auto call_cluster(const Impl& impl,
+                  TimeLimit limit,
+                  Work work,
+                  const char* name = __builtin_FUNCTION()) {
   using Outcome = std::invoke_result_t<Work, ClientCall&>;
-  return run_call<ClientCall>(impl, limit, [&](ClientCall& call) -> Outcome {
+  const auto with_state = [&](ClientCall& call) -> Outcome {
     auto state = state_of(call.picture.view, call.settings.store.scope, call.cluster.where());
     if (!state) return state.error();
     call.state = std::move(*state);
     return work(call);
-  });
+  };
+  return run_call<ClientCall>(impl, limit, with_state, name);
 }
 
 }  // namespace spilo::front

@@ -23,4 +23,10 @@ Client Client::for_cluster(const std::string& name) const {
   return Client(std::move(copy));
 }
 
+Client Client::with_reason(const std::string& reason) const {
+  auto copy = std::make_shared<Impl>(*impl_);
+  copy->reason = reason;
+  return Client(std::move(copy));
+}
+
 }  // namespace spilo

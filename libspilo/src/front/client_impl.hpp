@@ -10,6 +10,7 @@ namespace spilo {
 struct Client::Impl {
   control::Settings settings;  // `store.scope` is not empty
   std::shared_ptr<front::CancelSwitch> cancel = std::make_shared<front::CancelSwitch>();
+  std::string reason = {};
 };
 
 namespace front {

@@ -2,6 +2,7 @@
 #include "client_call.hpp"
 #include "control/members/reinit.hpp"
 #include "control/members/reload.hpp"
+#include "control/members/remove_member.hpp"
 #include "control/members/restart.hpp"
 
 namespace spilo {
@@ -87,6 +88,16 @@ Expected<void> Client::reload(const std::string& member, TimeLimit limit) const 
 Expected<void> Client::reinit(const std::string& member, const ReinitOptions& options) const {
   return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
     return copy_member(call, require_member(call, member), options);
+  });
+}
+
+Expected<std::vector<std::string>> Client::remove_member(const std::string& member,
+                                                         TimeLimit limit) const {
+  return call_cluster(*impl_, limit, [&](ClientCall& call) -> Expected<std::vector<std::string>> {
+    call.record->add_word(member);
+    const auto report = control::remove_member(call.cluster, call.picture.view, member);
+    if (report.code != control::Exit::done) return front::failure_of(report);
+    return std::vector<std::string>(report.advice.empty() ? 0 : 1, report.advice);
   });
 }
 

@@ -6,6 +6,7 @@
 #include <sstream>
 
 #include "client_call.hpp"
+#include "control/inspect/activity.hpp"
 #include "control/inspect/overview.hpp"
 #include "control/inspect/versions.hpp"
 #include "control/inspect/why.hpp"
@@ -24,6 +25,26 @@ Client::Decision client_decision(const ReportedDecision& one, const std::string&
           sentence,
           one.event,
           json::dump(one.inputs)};
+}
+
+Client::Session client_session(const json::Value& row) {
+  std::vector<int> blockers;
+  if (const auto* list = row.find("blocked_by"); list != nullptr && list->is_array())
+    for (const auto& pid : *list->as_array())
+      blockers.push_back(static_cast<int>(pid.as_int().value_or(0)));
+  return {.member = row.get_string("member"),
+          .pid = static_cast<int>(row.get_int("pid").value_or(0)),
+          .user = row.get_string("user"),
+          .database = row.get_string("database"),
+          .application = row.get_string("application"),
+          .client = row.get_string("client"),
+          .port = static_cast<int>(row.get_int("port").value_or(0)),
+          .router = row.get_string("router"),
+          .state = row.get_string("state"),
+          .statement = row.get_string("statement"),
+          .transaction_seconds = row.get_int("transaction_seconds").value_or(-1),
+          .waits_for = row.get_string("waits_for"),
+          .blocked_by = std::move(blockers)};
 }
 
 Expected<Client::Explanation> explain_cluster(front::ClientCaller& caller) {
@@ -48,6 +69,7 @@ Expected<Client::Explanation> explain_cluster(front::ClientCaller& caller) {
   for (std::string line; std::getline(outage >> std::ws, line);) out.notes.push_back(line);
   out.notes.push_back(picture.document.get_string("upgrade"));
   out.notes.push_back(picture.document.get_string("zone_problem"));
+  out.notes.push_back(picture.document.get_string("vacant_zones"));
   out.notes.push_back(control::state_of_failback(cluster, picture.view));
   out.notes.push_back(control::missing_fence(picture.view));
   out.notes.push_back(control::strict_without_spare(picture.view));
@@ -97,6 +119,35 @@ Expected<std::vector<Client::TimelineSwitch>> Client::history(TimeLimit limit) c
 
 Expected<Client::Explanation> Client::why(TimeLimit limit) const {
   return front::run_call<front::ClientCaller>(*impl_, limit, explain_cluster);
+}
+
+Expected<std::vector<Client::Event>> Client::events(TimeLimit limit) const {
+  return call_cluster(*impl_, limit, [](ClientCall& call) {
+    std::vector<Event> out;
+    for (const auto& one : control::read_events(call.cluster))
+      out.push_back({front::client_time(one.time),
+                     one.kind,
+                     one.what,
+                     one.old_value,
+                     one.new_value,
+                     one.outcome,
+                     one.user,
+                     one.login,
+                     one.address,
+                     one.node,
+                     one.reason});
+    return Expected(std::move(out));
+  });
+}
+
+Expected<Client::Sessions> Client::sessions(TimeLimit limit) const {
+  return call_cluster(*impl_, limit, [](ClientCall& call) {
+    control::require_members(call.cluster, call.picture.view);
+    auto found = control::ask_sessions(call.cluster, call.picture.view.members, false);
+    Sessions out{{}, std::move(found.notes)};
+    for (const auto& row : found.rows) out.sessions.push_back(client_session(row));
+    return Expected(std::move(out));
+  });
 }
 
 Expected<std::vector<Client::MemberVersion>> Client::versions(TimeLimit limit) const {

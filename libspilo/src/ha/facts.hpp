@@ -108,6 +108,7 @@ struct Identity {
   bool logs_heartbeats = true;  // false: an idle node does not repeat its last line in the log
   std::string zone = {};        // the setting `site`; empty: none
   bool sets_defaults = false;   // as Member::sets_defaults
+  int installed_version = 0;    // of the binaries, as NodeView::server_version; 0: unknown
   bool operator==(const Identity&) const = default;
 };
 
@@ -154,7 +155,7 @@ struct FinishedTask {
 // An operator's request to the REST interface of this node. Requests for a switchover are not among
 // them, because they are stored in the key `failover`.
 struct OperatorRequest {
-  enum class Kind { restart, reinitialize, reload, cancel_restart };
+  enum class Kind { restart, reinitialize, reload, cancel_restart, drop_slot };
   std::uint64_t id = 0;  // Reply{id, …} answers it exactly once
   Kind kind = Kind::reload;
   std::string role;                  // restart: only if the node has this role
@@ -164,6 +165,7 @@ struct OperatorRequest {
   bool from_leader = false;          // reinitialize: copy from the leader, with pg_basebackup
   std::optional<WallTime> schedule;  // restart: at this time
   Duration timeout{};
+  std::string slot = {};  // drop_slot: that of an absent member
   bool operator==(const OperatorRequest&) const = default;
 };
 

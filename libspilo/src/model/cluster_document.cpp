@@ -53,6 +53,9 @@ void set_member_details(json::Value& row, const Member& member) {
   if (member.left) row.set("left", true);
   if (!member.zone.empty()) row.set("site", member.zone);
   if (!member.unfit.empty()) row.set("unfit", lacks_json(member.unfit));
+  if (member.replay_delay.count() > 0)
+    row.set("replay_delay", std::int64_t{member.replay_delay.count()});
+  if (!member.pending_version.empty()) row.set("pending_version", member.pending_version);
 
   if (!member.configuration_problem.empty())
     row.set("configuration_problem", member.configuration_problem);
@@ -112,6 +115,8 @@ json::Value cluster_document(const ClusterView& view, const Scope& scope, Docume
     document.set("upgrade", upgrade::describe(record, view));
   if (const auto fallback = zone_fallback(view); !fallback.empty())
     document.set("zone_problem", fallback);
+  if (const auto vacant = view.config ? vacant_zones(*view.config, view) : ""; !vacant.empty())
+    document.set("vacant_zones", vacant);
   document.set("scope", scope.str());
   return document;
 }

@@ -100,6 +100,9 @@ struct Member {
   std::vector<std::string> unfit = {};
   // Its agent knows the defaults of model/replication_defaults.hpp. libspilo only, from 0.5.0 on.
   bool sets_defaults = false;
+  std::chrono::seconds replay_delay{};  // as NodeView::replay_delay; libspilo only
+  // The minor version that a restart would start, such as "17.5". Empty: it runs. libspilo only.
+  std::string pending_version = {};
   bool operator==(const Member&) const = default;
 };
 

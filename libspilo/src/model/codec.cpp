@@ -131,6 +131,8 @@ Member parse_member(NodeName name, std::string_view text) {
   out.sets_defaults = data.get_bool("sets_defaults");
   out.data_unusable = data.get_bool("data_unusable");
   out.zone = data.get_string("site");
+  out.replay_delay = std::chrono::seconds(data.get_int("replay_delay").value_or(0));
+  out.pending_version = data.get_string("pending_version");
   out.unfit = lacks_in(data.find("unfit"));
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
   if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
@@ -182,6 +184,9 @@ std::string dump_member(const Member& member) {
   if (member.sets_defaults) out.set("sets_defaults", true);
   if (member.data_unusable) out.set("data_unusable", true);
   if (!member.zone.empty()) out.set("site", member.zone);
+  if (member.replay_delay.count() > 0)
+    out.set("replay_delay", std::int64_t{member.replay_delay.count()});
+  if (!member.pending_version.empty()) out.set("pending_version", member.pending_version);
   if (!member.unfit.empty()) out.set("unfit", lacks_json(member.unfit));
   if (!empty_object(member.backup)) out.set("backup", member.backup);
   if (!member.reaches.empty()) {

@@ -43,6 +43,8 @@ inline constexpr Check zone_missing{"zone-missing"};
 inline constexpr Check zone_commits{"zone-commits"};
 inline constexpr Check zone_leader{"zone-leader"};
 inline constexpr Check zone_store{"zone-store"};
+inline constexpr Check zone_vacant{"zone-vacant", Level::advice};
+inline constexpr Check upstream_absent{"upstream-absent", Level::advice};
 
 inline constexpr Check max_connections{"max-connections"};
 inline constexpr Check alter_system{"alter-system", Level::advice};

@@ -19,6 +19,7 @@ inline constexpr const char* failsafe = "failsafe";
 inline constexpr const char* term = "term";
 inline constexpr const char* losses = "losses";
 inline constexpr const char* upgrade = "upgrade";
+inline constexpr const char* events = "events";
 inline constexpr const char* members = "members/";
 
 inline std::string member(const NodeName& name) {

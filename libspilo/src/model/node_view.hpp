@@ -184,6 +184,8 @@ struct NodeView {
   // The slots in synchronized_standby_slots, as PostgreSQL shows it.
   std::vector<std::string> awaited_slots = {};
   bool synchronizes_slots = false;  // sync_replication_slots is on
+  // Replica: for how long it has had WAL that it has not replayed yet.
+  std::chrono::seconds replay_delay{};
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }

@@ -1,8 +1,10 @@
 #include "zones.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "model/spelling.hpp"
@@ -51,6 +53,22 @@ std::string zone_fallback(const ClusterView& view) {
   const auto& zone = view.member(view.sync.leader)->zone;
   if (!ZoneRule(*view.config, zone).wants_remote()) return {};
   return fmt::format("commits stay in zone {}: they wait for no standby in another zone", zone);
+}
+
+std::string vacant_zones(const DynamicConfig& config, const ClusterView& view) {
+  std::set<std::string> zones;
+  for (const auto* list : {&view.members, &view.left})
+    for (const auto& member : *list)
+      if (!member.zone.empty()) zones.insert(member.zone);
+  auto vacant = config.preferred_sites;
+  std::erase_if(vacant, [&](const auto& zone) { return zones.contains(zone); });
+  if (vacant.empty() || view.members.empty()) return {};
+
+  return fmt::format("preferred_sites names {}, but no member is there; {}",
+                     fmt::join(vacant, ", "),
+                     zones.empty()
+                         ? std::string("no member has a `site`")
+                         : fmt::format("the members' zones are {}", fmt::join(zones, ", ")));
 }
 
 }  // namespace spilo

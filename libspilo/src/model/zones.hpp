@@ -55,4 +55,7 @@ bool leaders_zone_confirms_alone(const ClusterView& view);
 // Tells that commits stay in the leader's zone although another zone is wanted. Otherwise empty.
 std::string zone_fallback(const ClusterView& view);
 
+// Tells that no member of `view` is in some of the preferred_sites of `config`. Otherwise empty.
+std::string vacant_zones(const DynamicConfig& config, const ClusterView& view);
+
 }  // namespace spilo

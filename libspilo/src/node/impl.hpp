@@ -7,6 +7,7 @@
 
 #include "core/assert.hpp"
 #include "doctor/examination.hpp"
+#include "event_recorder.hpp"
 #include "guard/device_watchdog.hpp"
 #include "guard/earlier_guard.hpp"
 #include "net/http_peers.hpp"
@@ -26,6 +27,7 @@
 #include "status_page/status_page.hpp"
 #include "upgrade/context.hpp"
 #include "upgrade/offered_files.hpp"
+#include "usage_meter.hpp"
 
 namespace spilo {
 
@@ -81,6 +83,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   boost::asio::awaitable<bool> wait_for_stop();
   boost::asio::awaitable<std::optional<ClusterView>> yield_to_upgrade(ClusterView view);
   boost::asio::awaitable<void> end_upgrade_calls();
+  boost::asio::awaitable<void> watch_installed_version();  // in installed_version.cpp
 
   // ---- the REST interface and the service catalogue (interfaces.cpp) ----------------------------
   std::string certificate_warning() const;
@@ -118,6 +121,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   // order.
   node::DataDirLock data_dir_lock;
   std::string store_name;
+  std::unique_ptr<node::EventRecorder> recorder;
   std::unique_ptr<dcs::Store> store;
   decltype(OpenedStore::use_credentials) use_credentials;  // empty: they can't change (any more)
   std::string outside_credentials;
@@ -142,6 +146,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::unique_ptr<doctor::Examination> examination;
   node::OfferedFiles offered_files;
   node::OwnQuestion own_question;
+  node::UsageMeter usage_meter;
   std::unique_ptr<rest::HttpServer> server;
   bool serving = false;
   Signal served{executor};
@@ -156,7 +161,8 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
         [this] { background_done.notify(); });
   }
   std::shared_ptr<CallSet> background = make_call_set();
-  // The supervisor starts only after `background` is idle, and a browser must not delay that.
+  // The supervisor starts only after `background` is idle, and neither a browser nor the
+  // list of events must delay that.
   std::shared_ptr<CallSet> page_calls = make_call_set();
   std::shared_ptr<CallSet> store_trials = make_call_set();
   std::shared_ptr<CallSet> upgrade_calls = make_call_set();

@@ -6,6 +6,7 @@
 #include "doctor/store_facts.hpp"
 #include "impl.hpp"
 #include "parts.hpp"
+#include "rest/status_facts.hpp"
 
 namespace spilo {
 
@@ -86,6 +87,12 @@ bool Node::Impl::open_rest() {
   };
   control.refresh = [this](Duration age, TimePoint deadline) { return refresh(age, deadline); };
   control.reload = reload_asked;
+  control.measure = [this] {
+    const auto status = board.get();
+    const bool answers = rest::server_answers(*status) && status->task.empty();
+    return usage_meter.measure(clock, config.node->postgresql, answers);
+  };
+  control.refused = std::bind_front(&node::EventRecorder::log_refusal, recorder.get());
   api = std::make_unique<rest::RestApi>(
       clock, board, *operations, std::move(control), node::access_options(config.restapi));
   status_page = std::make_unique<page::StatusPage>(
@@ -99,7 +106,9 @@ bool Node::Impl::open_rest() {
                       : std::nullopt;
       },
       *examination);
-  own_question.serve(offered_files);
+  status_page->events = [this] { return recorder->public_entries(); };
+  recorder->serve(offered_files);
+  own_question.serve(*recorder);
   if (rest_may_block()) logger.info("looking up {} (restapi.listen)", config.restapi.listen.host);
   auto listening = rest::HttpServer::listen(
       executor, clock, node::server_options(config.restapi), own_question, logger);

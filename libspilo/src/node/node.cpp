@@ -55,7 +55,9 @@ bool Node::Impl::make_parts() {
     logger.write(LogLevel::critical, opened.error().text());
     return false;
   }
-  store = std::move(opened->store);
+  recorder = std::make_unique<node::EventRecorder>(
+      executor, clock, config, board, logger, std::move(opened->store));
+  store = recorder->tap();
   store_name = opened->description;
   use_credentials = std::move(opened->use_credentials);
   outside_credentials = std::move(opened->outside_credentials);
@@ -200,6 +202,7 @@ bool Node::Impl::announce() {
   if (announced) return true;
   if (!open_rest()) return false;
   announced = true;
+  page_calls->start(recorder->run());
   start_registry();
   if (ready) ready();
   return true;
@@ -235,6 +238,7 @@ awaitable<int> Node::Impl::supervise(ClusterView view) {
   if (stop_asked) supervisor->post(ha::StopAsked{});
   const auto addresses = background->start(node::keep_addresses(board, *peers, *api, clock));
   const auto certificates = background->start(watch_certificates());
+  const auto binaries = background->start(watch_installed_version());
   const auto failback = background->start(failback::watch(board, *cluster_store, logger));
   upgrade_calls->start(node::attend_upgrades(*upgrades));
   if (guard && earlier_guard) guard->inherit(earlier_guard->duty());
@@ -242,6 +246,7 @@ awaitable<int> Node::Impl::supervise(ClusterView view) {
   const auto status = co_await supervisor->run();
   background->cancel(addresses);
   background->cancel(certificates);
+  background->cancel(binaries);
   background->cancel(failback);
   co_await end_upgrade_calls();
   co_return status.has_value() ? *status : 1;
@@ -276,6 +281,7 @@ void Node::Impl::apply(config::Config next) {
   }
   next.node->identity.node = config.node->identity.node;
   next.node->identity.scope = config.node->identity.scope;
+  next.node->identity.installed_version = config.node->identity.installed_version;
   know_cluster(next.node->identity);
   next.node->postgresql.name = config.node->postgresql.name;
   next.node->postgresql.scope = config.node->postgresql.scope;
@@ -355,6 +361,7 @@ Async<int> Node::run() {
   impl->cluster_store.reset();
   impl->registry.reset();
   impl->store.reset();
+  impl->recorder.reset();
   impl->data_dir_lock = {};
   co_return status;
 }

@@ -12,9 +12,9 @@
 
 #include "body.hpp"
 #include "model/codec.hpp"
+#include "model/public_settings.hpp"
 #include "model/zone_candidate.hpp"
 #include "net/http_peers.hpp"
-#include "rest/public_settings.hpp"
 #include "runtime/signal.hpp"
 #include "runtime/with_deadline.hpp"
 #include "status_facts.hpp"
@@ -174,8 +174,16 @@ RestApi::Reply RestApi::admit(Request head) {
   // If the store is away, emptied or restored, only the first observation tells the members' hosts.
   if (route->caller == Caller::member && !status->node) co_await refresh(Duration{});
   auto old_leader = host_of_old_leader(*board_.get());
-  co_return co_await access_.check(
+  auto answer = co_await access_.check(
       head, member_hosts(), route->caller == Caller::member, std::move(old_leader));
+  note_refusal(head, answer);
+  co_return answer;
+}
+
+// An answer with our time only makes the client sign again.
+void RestApi::note_refusal(const Request& request, const net::HttpResponse& answer) const {
+  if (node_.refused && answer.status() != 0 && answer.header(net::time_header).empty())
+    node_.refused(request, answer);
 }
 
 RestApi::Reply RestApi::handle(Request request) {
@@ -210,6 +218,8 @@ RestApi::Reply RestApi::handle(Request request) {
           operations_.store(), std::move(request), clock_.now() + store_patience);
     case Action::abort_upgrade:
       co_return co_await abort_upgrade(operations_.store(), clock_.now() + store_patience);
+    case Action::remove_member:
+      co_return co_await remove_member(std::move(request));
     default:
       co_return co_await read(action, std::move(request));
   }
@@ -219,6 +229,8 @@ RestApi::Reply RestApi::read(Action action, Request request) {
   const Target target(request.target());
   const TimePoint asked_at = clock_.now();
   if (const auto age = freshness_of(action, target)) co_await refresh(*age);
+  Usage usage;
+  if (action == Action::show_metrics && node_.measure) usage = co_await node_.measure();
   auto status = board_.get();
   if (action == Action::show_node && node_.refresh)
     status = without_old_position(std::move(status), asked_at);
@@ -246,7 +258,7 @@ RestApi::Reply RestApi::read(Action action, Request request) {
     case Action::show_metrics: {
       net::HttpHeaders headers;
       headers.emplace_back("Content-Type", "text/plain");
-      co_return net::HttpResponse(200, std::move(headers), metrics_text(*status, at));
+      co_return net::HttpResponse(200, std::move(headers), metrics_text(*status, at, usage));
     }
     case Action::show_decisions:
       co_return json_reply(
@@ -261,6 +273,7 @@ RestApi::Reply RestApi::read(Action action, Request request) {
 RestApi::Reply RestApi::show_config(Request request) {
   auto refusal = co_await access_.check(request, member_hosts(), false, std::string());
   if (!refusal.header(net::time_header).empty()) co_return refusal;  // the client signs again
+  if (request.has_header("Authorization")) note_refusal(request, refusal);
 
   const auto status = board_.get();
   const auto* config = config_of(*status);

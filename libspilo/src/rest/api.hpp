@@ -30,6 +30,9 @@ struct NodeControl {
   // no such function, only PostgreSQL reloads its configuration.
   std::function<void()> reload;
   std::function<Async<ha::Reply>(ha::OperatorRequest)> serve = {};
+  std::function<boost::asio::awaitable<Usage>()> measure = {};
+  // Called for each request that AccessControl refuses.
+  std::function<void(const Request&, const net::HttpResponse&)> refused = {};
 };
 
 // The clock, the board and the operations must outlive this object. Use all four on the same
@@ -64,11 +67,13 @@ class RestApi final : public HttpHandler {
   Reply cancel_switchover();
   Reply reinitialize(Request request);
   Reply reload_node();
+  Reply remove_member(Request request);  // in member_removal.cpp
   Reply failsafe(Request request);
   Reply ask(ha::OperatorRequest request);
   boost::asio::awaitable<void> refresh(Duration age);
   Async<void> shown(std::function<bool(const PublicStatus&)> condition);
   std::vector<std::string> member_hosts() const;
+  void note_refusal(const Request& request, const net::HttpResponse& answer) const;
   Instant instant() const;
 
   Clock& clock_;

@@ -27,6 +27,14 @@ bool lags(Lsn leader, Lsn have, std::int64_t limit) noexcept {
   return limit < 0 || behind > static_cast<std::uint64_t>(limit);
 }
 
+// `lag` can also be a time with a unit, such as 10s.
+bool replays_late(const NodeView& node, const Target& target) {
+  const json::Value text(target.find("lag").value_or(""));
+  if (node.replay_delay.count() == 0 || parse_bytes(text)) return false;
+  const auto limit = parse_duration(text);
+  return limit && node.replay_delay > *limit;
+}
+
 bool replica_ok(const PublicStatus& status, const Target& target) {
   if (role_of(status) != "replica" || state_of(status) != "running") return false;
   if (status.identity.tags.noloadbalance) return false;
@@ -35,6 +43,7 @@ bool replica_ok(const PublicStatus& status, const Target& target) {
   const auto* self = status.cluster ? status.cluster->member(status.identity.node) : nullptr;
   if (self != nullptr && !self->own_history.empty()) return false;
   if (lags(leader_lsn(status), status.node->replayed, lag_limit(target, unlimited))) return false;
+  if (replays_late(*status.node, target)) return false;
   const auto wanted = target.find("replication_state");
   return !wanted || *wanted == replication_state_of(status);
 }
@@ -145,6 +154,7 @@ int readiness_status(const PublicStatus& status, Instant at, const Target& targe
   if (!has_fresh_view(status, at) && told_by_upstream(status) == Lsn{})
     return status.failsafe_active ? 200 : 503;
   if (state_of(status) != "running" || replication_state_of(status) != "streaming") return 503;
+  if (replays_late(*status.node, target)) return 503;
   const auto* config = config_of(status);
   const std::int64_t otherwise =
       config != nullptr ? config->maximum_lag_on_failover : DynamicConfig().maximum_lag_on_failover;

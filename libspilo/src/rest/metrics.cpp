@@ -64,6 +64,16 @@ class Page {
   void counter(std::string_view name, std::string_view help, Lsn value) {
     sample(name, help, "counter", fmt::to_string(to_int(value)));
   }
+  void by_volume(std::string_view name, std::string_view help, const Usage& usage) {
+    if (usage.free_bytes.empty()) return;
+    text_ += fmt::format("# HELP {0} {1}\n# TYPE {0} gauge\n", name, help);
+    for (const auto& [volume, bytes] : usage.free_bytes)
+      text_ += fmt::format("{}{},volume=\"{}\"}} {}\n",
+                           name,
+                           labels_.substr(0, labels_.size() - 1),
+                           escaped(volume),
+                           bytes);
+  }
   std::string take() && { return std::move(text_); }
 
   void sample(std::string_view name,
@@ -237,8 +247,10 @@ void add_risks(Page& page, const PublicStatus& status, Instant at) {
     page.gauge("spilo_replay_lag_bytes",
                "WAL of the leader that this replica has not replayed.",
                fmt::to_string(bytes_behind(leader_lsn(status), node.replayed)));
-  page.gauge(
-      "spilo_disk_low", "1 if the disk of the data or of the WAL is almost full.", node.disk_low);
+  if (server_answers(status) && node.role == NodeView::Role::replica && !node.delays_replay)
+    page.gauge("spilo_replay_lag_seconds",
+               "For how long this replica has had WAL that it has not replayed.",
+               fmt::to_string(node.replay_delay.count()));
   page.gauge("spilo_archive_problem",
              "1 if the archiving of WAL fails, or has made no progress for a minute.",
              !node.archive_problem.empty());
@@ -246,6 +258,30 @@ void add_risks(Page& page, const PublicStatus& status, Instant at) {
     page.gauge("spilo_wal_disk_free_bytes",
                "Free space on the disk of the WAL.",
                fmt::to_string(node.wal_room));
+}
+
+void add_usage(Page& page, const PublicStatus& status, const Usage& usage) {
+  if (!status.node) return;
+  const auto is_low = [](const auto& volume) { return volume.second < (64 << 20); };
+  page.gauge("spilo_disk_low",
+             "1 if the disk of the data, of the WAL or of a tablespace is almost full.",
+             status.node->disk_low || std::ranges::any_of(usage.free_bytes, is_low));
+  page.by_volume("spilo_disk_free_bytes",
+                 "Free space for each volume: data, wal, and pg_tblspc/OID for a tablespace.",
+                 usage);
+
+  const auto number = [&](const char* key, std::string_view name, std::string_view help) {
+    if (const auto value = usage.server.get_int(key))
+      page.gauge(name, help, fmt::to_string(*value));
+  };
+  number("xid_age",
+         "spilo_wraparound_age",
+         "Age of the oldest transaction id or multixact id that is not frozen.");
+  number("connections", "spilo_connections", "Connections of clients.");
+  number("connection_limit",
+         "spilo_connection_limit",
+         "max_connections without the reserved connections.");
+  number("slot_bytes", "spilo_slot_retained_bytes", "WAL that the oldest replication slot keeps.");
 }
 
 // Adds the ages of the last backup and of the last archived WAL, if the node has the setting
@@ -283,7 +319,7 @@ void add_verification(Page& page, const PublicStatus& status, Instant at) {
 
 }  // namespace
 
-std::string metrics_text(const PublicStatus& status, Instant at) {
+std::string metrics_text(const PublicStatus& status, Instant at, const Usage& usage) {
   Page page(status);
   page.gauge("patroni_version",
              "Version of the protocol, two digits a component.",
@@ -291,6 +327,7 @@ std::string metrics_text(const PublicStatus& status, Instant at) {
   add_server(page, status);
   add_cluster(page, status, at);
   add_risks(page, status, at);
+  add_usage(page, status, usage);
   add_backup(page, status, at);
   add_verification(page, status, at);
   page.sample("patroni_postgres_state",

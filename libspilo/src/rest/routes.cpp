@@ -77,7 +77,7 @@ constexpr std::array table = {
           anybody,
           "the [status page](../monitoring.md#status-page) and its files",
           "200, 302, 404"},
-    // A node answers these three paths in node/doctor/.
+    // A node answers these four paths in node/doctor/.
     Route{"GET",
           "doctor",
           Action::health_check,
@@ -99,6 +99,21 @@ constexpr std::array table = {
           "move](../connecting.md#sessions-in-a-switchover) (`unmovable`), and whether each router "
           "has answered (`complete`)",
           "200, 503"},
+    Route{
+        "GET",
+        "backends",
+        Action::health_check,
+        authorised,
+        "the [sessions](../monitoring.md#sessions) of the node's server (`backends`), and whether "
+        "each router has named its clients (`complete`)",
+        "200, 503"},
+    // A node answers this path in node/event_recorder.cpp.
+    Route{"GET",
+          "events",
+          Action::health_check,
+          authorised,
+          "the cluster's [events](../monitoring.md#events), as this node has read them last",
+          "200"},
     Route{"PATCH",
           "config",
           Action::patch_config,
@@ -165,6 +180,12 @@ constexpr std::array table = {
           authorised,
           "replaces the node's data with a new base backup (`force`, `from_leader`)",
           "200, 400, 503"},
+    Route{"DELETE",
+          "members",
+          Action::remove_member,
+          authorised,
+          "with `/NAME`, on the leader: forgets a member that is gone, and drops its slots",
+          "200, 404, 409, 503"},
     Route{"POST",
           "failsafe",
           Action::promise,

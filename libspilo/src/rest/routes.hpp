@@ -33,6 +33,7 @@ enum class Action {
   show_upgrade,
   begin_upgrade,
   abort_upgrade,
+  remove_member,
 };
 
 enum class Caller {

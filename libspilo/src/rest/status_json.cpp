@@ -5,7 +5,7 @@
 #include "model/cluster_document.hpp"
 #include "model/codec.hpp"
 #include "model/fitness.hpp"
-#include "rest/public_settings.hpp"
+#include "model/public_settings.hpp"
 #include "runtime/election_facts.hpp"
 #include "spilo/version.hpp"
 #include "status_facts.hpp"

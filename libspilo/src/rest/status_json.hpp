@@ -55,8 +55,14 @@ json::Value why_json(const PublicStatus& status,
 // GET /tasks: the running task on PostgreSQL, and its progress.
 json::Value tasks_json(const PublicStatus& status);
 
+// What the node measures only for GET /metrics.
+struct Usage {
+  std::vector<std::pair<std::string, std::uint64_t>> free_bytes;  // by the name of the volume
+  json::Value server;                                             // as pg::survey_usage(), or null
+};
+
 // GET /metrics: text for Prometheus.
-std::string metrics_text(const PublicStatus& status, Instant at);
+std::string metrics_text(const PublicStatus& status, Instant at, const Usage& usage = Usage());
 
 // The HTTP status of a health check, 200 or 503. An unknown path gets 503.
 int health_status(const PublicStatus& status, Instant at, const Target& target);

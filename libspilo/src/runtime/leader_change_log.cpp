@@ -51,6 +51,7 @@ std::optional<std::string> LeaderChangeLog::follow(const NodeName& self, const h
   const auto from = std::exchange(from_, NodeName());
   const auto change = std::exchange(change_, std::nullopt);
   if (from.empty() || !change) return std::nullopt;
+  last_ = {facts.wall, from, change->cause};
   return fmt::format(
       "the leader has changed from {} to {}, {:.3f} s after {}; cause: {} (token {})",
       from.str(),

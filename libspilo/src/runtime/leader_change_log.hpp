@@ -6,6 +6,7 @@
 #include <string>
 
 #include "ha/facts.hpp"
+#include "runtime/status_board.hpp"
 
 namespace spilo {
 
@@ -13,6 +14,8 @@ class LeaderChangeLog {
  public:
   // Call this after each event. Returns the summary once, when `self` has begun to serve as the leader.
   std::optional<std::string> follow(const NodeName& self, const ha::Facts& facts);
+  // The change of the last summary.
+  const Takeover& last() const noexcept { return last_; }
 
  private:
   struct Change {
@@ -23,6 +26,7 @@ class LeaderChangeLog {
 
   NodeName from_;  // the last leader; empty: unknown
   std::optional<Change> change_;
+  Takeover last_;
 };
 
 }  // namespace spilo

@@ -19,8 +19,10 @@ const ha::Task* task_of_rule(const ha::Decision& decision) {
 }  // namespace
 
 void NodeLog::report(std::string_view event, const ha::Decision& decision) {
-  if (const auto summary = leader_change_.follow(machine.identity().node, machine.facts()))
+  if (const auto summary = leader_change_.follow(machine.identity().node, machine.facts())) {
     logger.write(LogLevel::info, *summary);
+    ports.board.takeover = leader_change_.last();
+  }
 
   // The rule `observing` only makes a new observation, after which another rule decides. If it were
   // recorded, the log and the list of decisions would have two entries for each decision.

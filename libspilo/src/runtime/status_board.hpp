@@ -32,6 +32,13 @@ struct DecisionRecord {
   ha::Outcome outcome = ha::Outcome::routine;  // of `sentence`
 };
 
+// This node has begun to serve as the leader.
+struct Takeover {
+  WallTime time{};
+  NodeName from;
+  std::string cause;
+};
+
 struct PublicStatus {
   ha::Identity identity;
   std::optional<NodeView> node;
@@ -102,6 +109,8 @@ class StatusBoard {
   // wait for a change. Returns an id for unsubscribe().
   int subscribe(std::function<void()> changed);
   void unsubscribe(int id);
+  // The supervisor sets this, and the list of events takes it.
+  std::optional<Takeover> takeover;
 
  private:
   std::size_t ring_;

@@ -87,8 +87,11 @@ boost::asio::awaitable<net::HttpResponse> StatusPage::serve(std::string path) {
     co_return rest::error_page(404, "the status page has no such file");
   }
   co_await survey_->update();
-  if (std::exchange(overview_version_, survey_->version()) != survey_->version())
-    overview_ = json::dump(overview_json(*board_.get(), survey_->reports(), clock_.wall_now()));
+  if (std::exchange(overview_version_, survey_->version()) != survey_->version()) {
+    auto overview = overview_json(*board_.get(), survey_->reports(), clock_.wall_now());
+    if (events) overview.set("events", events());
+    overview_ = json::dump(overview);
+  }
   co_return file_reply(name, overview_);
 }
 

@@ -1,6 +1,7 @@
 // Serves the status page below /status/, and passes all other requests on to the REST interface.
 #pragma once
 
+#include <functional>
 #include <memory>
 
 #include "net/http.hpp"
@@ -27,6 +28,8 @@ class StatusPage final : public rest::HttpHandler {
   boost::asio::awaitable<net::HttpResponse> admit(rest::Request head) override;
   boost::asio::awaitable<net::HttpResponse> handle(rest::Request request) override;
   void reconfigure(net::HttpClientOptions members);
+
+  std::function<json::Value()> events;  // for the overview; may be empty
 
  private:
   boost::asio::awaitable<net::HttpResponse> serve(std::string path);

@@ -71,6 +71,8 @@ class Pending {
   std::exception_ptr failure_;
 };
 
+class CommandRecord;
+
 class Caller {
  public:
   explicit Caller(bool compat)
@@ -90,6 +92,7 @@ class Caller {
                      WallTime start) = 0;  // `start`: of the first one
   // A command that consists of other commands sets this, so that all phases have the same `start`.
   std::optional<WallTime> phases_since;
+  CommandRecord* record = nullptr;  // null: the list of events gets nothing of this caller
 
   // Whether commands have the checks, texts and exit codes of patronictl.
   bool compat() const noexcept { return compat_; }
@@ -120,7 +123,7 @@ class Caller {
 
   bool is_cancelled() const noexcept { return cancelled_ != nullptr && *cancelled_; }
   // Cluster counts each change before it is sent, and takes back one that was certainly refused.
-  void count_change() noexcept { ++changes_; }
+  void count_change();
   void uncount_change() noexcept { --changes_; }
   bool may_have_changed() const noexcept { return changes_ > 0; }
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cctype>
 
+#include "control/base/command_record.hpp"
 #include "control/base/counted_store.hpp"
 #include "control/base/uncoded_answer.hpp"
 #include "model/cluster_document.hpp"
@@ -114,6 +115,7 @@ Cluster::Cluster(Caller& caller, const Settings& settings, const std::string& sc
                  fmt::format("The login to {} has failed: {}", where_, admitted.error().text()),
                  admitted.error());
   }
+  if (caller.record != nullptr) opened->store = caller.record->tap(std::move(opened->store));
   owned_ = std::make_unique<CountedStore>(caller, std::move(opened->store));
   store_ = std::make_unique<ClusterStore>(*owned_, caller.clock());
 }
@@ -218,7 +220,7 @@ Async<Answer> Cluster::call(std::string api_url,
   if (url.has_error()) co_return url.error();
   const bool changes = method != "GET";
   const bool logs_in = changes || path == "/doctor" || path == "/fitness" || path == "/sessions" ||
-                       path == "/config";
+                       path == "/config" || path == "/events" || path == "/backends";
   const auto known = proofs_.find(api_url);
   net::Proof proof = known == proofs_.end() ? net::Proof::signature : known->second;
   bool withholds_password = false;
@@ -253,6 +255,8 @@ Async<Answer> Cluster::call(std::string api_url,
 
   if (caller_.is_cancelled()) co_return Error(errc::cancelled);
   if (changes) caller_.count_change();
+  if (changes && caller_.record != nullptr)
+    request.header(std::string(events::command_header), caller_.record->header(has_store()));
   Result<net::HttpResponse> response = co_await net::request_as(std::move(login),
                                                                 proof,
                                                                 *http_,

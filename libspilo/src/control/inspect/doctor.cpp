@@ -28,6 +28,16 @@ std::vector<std::string> absent_members(const ClusterView& view) {
   return absent;
 }
 
+void check_upstream_tags(doctor::Findings& out, const ClusterView& view) {
+  for (const auto& member : view.members)
+    if (const auto& from = member.tags.replicatefrom; !from.empty() && !view.member(from))
+      out.add(check::upstream_absent,
+              fmt::format("The tag replicatefrom of {} names {}, which is not a running member.",
+                          member.name.str(),
+                          from.str()),
+              "Start that member, or correct the tag. Until then the replica follows the leader.");
+}
+
 void check_replication_mode(doctor::Findings& out, const ClusterView& view) {
   const auto& config = *view.config;
   if (!config.synchronous_mode)
@@ -174,6 +184,7 @@ std::vector<doctor::Finding> findings_of_keys(const ClusterView& view) {
 
   if (const auto& config = view.config) {
     if (!config->standby_cluster) check_replication_mode(out, view);
+    check_upstream_tags(out, view);
     if (!config->use_slots)
       out.add(check::use_slots,
               "Without slots, PostgreSQL can count one standby twice.",

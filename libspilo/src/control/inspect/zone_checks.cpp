@@ -138,10 +138,16 @@ std::vector<doctor::Finding> findings_of_zones(const ClusterView& view,
   std::set<std::string> zones;
   for (const auto& member : view.members)
     if (!member.zone.empty()) zones.insert(member.zone);
-  if (!view.config || (zones.empty() && view.config->synchronous_cross_site == CrossZone::any))
-    return {};
+  if (!view.config) return {};
 
   doctor::Findings out;
+  if (const auto vacant = vacant_zones(*view.config, view); !vacant.empty())
+    out.add(doctor::check::zone_vacant,
+            fmt::format("The setting {}.", vacant),
+            "Correct preferred_sites, or `site` in the nodes' files. Upper and lower case differ.");
+  if (zones.empty() && view.config->synchronous_cross_site == CrossZone::any)
+    return std::move(out.all);
+
   for (const auto& member : view.members) {
     out.member = member.name.str();
     if (member.zone.empty())

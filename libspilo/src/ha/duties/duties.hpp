@@ -66,6 +66,8 @@ bool crowds_disk(const Situation& s, Lsn kept);
 // Returns advice for a full disk, which names a logical slot that keeps much WAL.
 std::string how_to_free_space(const Situation& s);
 void remember_slots(Plan& plan);
+// The slot of an absent member goes now, as it would after member_slots_ttl.
+void stop_retaining(Plan& plan, const std::string& slot);
 void keep_slots(Plan& plan);
 // The next read after our grant in a restored store shows only the backup's `retain_slots`.
 void retain_forgotten_slots(Update& u);

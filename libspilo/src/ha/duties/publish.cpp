@@ -84,6 +84,9 @@ void describe_own_server(const Situation& s, Member& me) {
   me.unfit = own_lacks(s);
   if (s.leads_standby) me.outside_end = node.upstream_end;
   me.backup = node.backup;
+  const int installed = s.id.installed_version;
+  if (installed > node.server_version && installed / 10000 == node.server_version / 10000)
+    me.pending_version = fmt::format("{}.{}", installed / 10000, installed % 10000);
   if (node.has_started()) {
     // Until the first checkpoint after a promotion, the control file still names the old timeline.
     // pg_rewind on another node relies on this file, and would not notice that the histories have
@@ -94,6 +97,7 @@ void describe_own_server(const Situation& s, Member& me) {
     if (s.is_replica()) {
       me.receive_lsn = node.received;
       me.replay_lsn = node.replayed;
+      me.replay_delay = node.replay_delay;
       // `spiloctl list` must not show "streaming" before the server has finished its start.
       if (node.streaming && (node.running() || node.server_version != 0))
         me.replication_state = "streaming";
@@ -154,6 +158,7 @@ Member member_of(const Situation& s) {
 // Positions change with each write of a client, so they are no reason to write the key at once.
 Member without_positions(Member member) {
   member.xlog_location = member.receive_lsn = member.replay_lsn = member.outside_end = Lsn{};
+  member.replay_delay = {};
   return member;
 }
 

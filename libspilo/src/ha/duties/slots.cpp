@@ -318,6 +318,10 @@ void remember_slots(Plan& plan) {
   for (const auto& [name, at] : seen) plan.wake_at(at + keep);
 }
 
+void stop_retaining(Plan& plan, const std::string& slot) {
+  plan.memory.slots_seen.erase(slot);
+}
+
 void keep_slots(Plan& plan) {
   if (!plan.node->running() || plan.f.task) return;
   warn_of_crowding(plan);

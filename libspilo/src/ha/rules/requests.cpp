@@ -191,6 +191,9 @@ void serve_requests(Plan& plan) {
       plan.reply(request.id, 202, "reload scheduled");
     } else if (request.kind == RequestKind::cancel_restart) {
       cancel_restart(plan, request);
+    } else if (request.kind == RequestKind::drop_slot) {
+      stop_retaining(plan, request.slot);
+      plan.reply(request.id, 200, "the slot is no longer retained");
     } else if (request.kind == RequestKind::restart && schedule_restart(plan, request)) {
       continue;
     } else if (auto why = refusal(plan, request)) {

@@ -9,6 +9,7 @@
 #include "model/fitness.hpp"
 #include "pg/base/disk_work.hpp"
 #include "pg/routers/session_survey.hpp"
+#include "pg/survey/activity.hpp"
 #include "rest/body.hpp"
 #include "rest/target.hpp"
 #include "runtime/election_facts.hpp"
@@ -30,6 +31,8 @@ awaitable<net::HttpResponse> Examination::handle(rest::Request request) {
   if (request.method() == "GET" && target.first_segment() == "doctor") return answer();
   if (request.method() == "GET" && target.first_segment() == "sessions")
     return answer_about_sessions();
+  if (request.method() == "GET" && target.first_segment() == "backends")
+    return answer_about_backends();
   if (request.method() == "GET" && target.first_segment() == "fitness")
     return answer_about_fitness();
   return api_.handle(std::move(request));
@@ -136,12 +139,26 @@ awaitable<net::HttpResponse> Examination::answer_about_fitness() {
   co_return rest::json_reply(200, document);
 }
 
+Async<pg::ConnectParams> Examination::find_login() {
+  const auto disks = co_await read_disks();
+  if (disks.has_error()) co_return disks.error();
+  if (!(*disks)->login) co_return Error(errc::unavailable, "PostgreSQL is not running");
+  co_return *(*disks)->login;
+}
+
+awaitable<net::HttpResponse> Examination::answer_about_backends() {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  const auto login = co_await find_login();
+  if (login.has_error()) co_return rest::text_reply(503, login.error().detail());
+  const auto survey = co_await pg::survey_backends(clock_, *login, clock_.now() + 8s);
+  if (survey.has_error()) co_return rest::text_reply(503, survey.error().text());
+  co_return rest::json_reply(200, *survey);
+}
+
 awaitable<net::HttpResponse> Examination::answer_about_sessions() {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
-  const auto disks = co_await read_disks();
-  if (disks.has_error()) co_return rest::text_reply(503, disks.error().text());
-  const auto& login = (*disks)->login;
-  if (!login) co_return rest::text_reply(503, "PostgreSQL is not running");
+  const auto login = co_await find_login();
+  if (login.has_error()) co_return rest::text_reply(503, login.error().detail());
   const auto survey = co_await pg::survey_sessions(clock_, *login, clock_.now() + 6s);
   if (survey.has_error()) co_return rest::text_reply(503, survey.error().text());
 

@@ -1,4 +1,4 @@
-// Answers GET /doctor, GET /fitness and GET /sessions, and passes all other requests on.
+// Answers GET /doctor, /fitness, /sessions and /backends, and passes all other requests on.
 #pragma once
 
 #include <memory>
@@ -6,6 +6,7 @@
 
 #include "guard/process_guard.hpp"
 #include "model/doctor.hpp"
+#include "pg/base/connection.hpp"
 #include "pg/controller.hpp"
 #include "rest/http_server.hpp"
 #include "runtime/status_board.hpp"
@@ -32,8 +33,10 @@ class Examination final : public rest::HttpHandler {
  private:
   struct FromDisks;
   Async<std::shared_ptr<FromDisks>> read_disks();
+  Async<pg::ConnectParams> find_login();
   boost::asio::awaitable<net::HttpResponse> answer();
   boost::asio::awaitable<net::HttpResponse> answer_about_sessions();
+  boost::asio::awaitable<net::HttpResponse> answer_about_backends();
   boost::asio::awaitable<net::HttpResponse> answer_about_fitness();
   boost::asio::awaitable<void> check_fitness(Findings* out);
 

@@ -16,6 +16,7 @@ constexpr Duration restore_patience = 10min;
 // complete once its position has not moved for 5 s.
 void ReplayWatch::look(NodeView& view, bool busy, bool restores, TimePoint now) {
   busy_ = busy;
+  view.replay_delay = delay_of(view, now);
   if (!busy || view.replayed != own_log_at_) own_log_moved_ = now;
   own_log_at_ = view.replayed;
   // A standby with an incomplete record alternates between its wait and restore_command. If it has
@@ -41,6 +42,22 @@ void ReplayWatch::look(NodeView& view, bool busy, bool restores, TimePoint now) 
     view.received = view.replayed;
   else if (view.received != Lsn{} && view.received == damage_.received)
     view.received = std::max(damage_.intact, view.replayed);
+}
+
+// The time of the last replayed commit would not do: it also grows old while the primary is idle.
+std::chrono::seconds ReplayWatch::delay_of(const NodeView& view, TimePoint now) {
+  // A standby that waits for WAL can have a part of a record.
+  const Lsn end = busy_ || view.replay_paused ? view.received : view.replayed;
+  std::erase_if(arrivals_,
+                [&](const auto& one) { return one.first <= view.replayed || one.first > end; });
+  if (end <= view.replayed) return 0s;
+
+  if (arrivals_.empty()) arrivals_.emplace_back(end, now);
+  const auto delay = now - arrivals_.front().second;
+  // The distance grows with the delay, so that a delay of days needs few entries.
+  if (end > arrivals_.back().first && now > arrivals_.back().second + delay / 50)
+    arrivals_.emplace_back(end, now);
+  return std::chrono::floor<std::chrono::seconds>(delay);
 }
 
 TimelineId ReplayWatch::waits_at_end_of(const NodeView* live,

@@ -1,6 +1,7 @@
 // Watches whether a standby makes progress with its replay.
 #pragma once
 
+#include <deque>
 #include <utility>
 
 #include "model/node_view.hpp"
@@ -39,6 +40,10 @@ class ReplayWatch {
   TimelineId waits_at_end_of(const NodeView* live, const std::vector<TimelineEnd>& history) const;
 
  private:
+  std::chrono::seconds delay_of(const NodeView& view, TimePoint now);
+
+  // WAL positions that are not replayed yet, each with the time at which the standby first had it.
+  std::deque<std::pair<Lsn, TimePoint>> arrivals_;
   bool busy_ = false;
   // The last observed replay position, and the last time when this position moved or the standby
   // had replayed all its WAL.

@@ -52,6 +52,8 @@ export interface Overview {
   members: Member[];
   change?: {from: string; to: string; time: number; whole: boolean; phases: {name: string; ms: number}[]};
   backup?: {last?: number; archived?: number; verified?: number; type: string};
+  /** The newest comes first. */
+  events?: {time: number; kind: string; text: string; outcome: string; reason: string}[];
   /** The decision that applies on each member. */
   present: Decision[];
   /** The newest comes first. */

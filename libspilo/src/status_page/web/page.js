@@ -65,6 +65,14 @@ function showUpkeep({backup, members, time}) {
 }
 
 /** @param {Overview} overview */
+function showEvents({events = [], time}) {
+  const rows = events.map(({time: at, kind, text, outcome, reason}) =>
+    html('li', html('time', clock(at, time)), html('strong', kind), html('span.quiet', outcome), html('span.sentence', text, reason && html('span.quiet', ` (${reason})`))),
+  );
+  show('events', html('h2', 'Events', html('span', 'newest first')), rows.length > 0 ? html('ol', ...rows) : html('p.quiet', 'None.'));
+}
+
+/** @param {Overview} overview */
 function showDecisions({present, decisions, time}) {
   /**
    * @param {string} tag
@@ -95,6 +103,7 @@ function showOverview(overview) {
   show('members', html('h2', 'Members', html('span', mode)), membersDrawing(overview));
   showChange(overview);
   showUpkeep(overview);
+  showEvents(overview);
   showDecisions(overview);
 }
 

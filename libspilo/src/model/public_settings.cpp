@@ -1,4 +1,4 @@
-#include "rest/public_settings.hpp"
+#include "model/public_settings.hpp"
 
 #include <algorithm>
 #include <initializer_list>
@@ -9,7 +9,7 @@
 #include "model/spelling.hpp"
 #include "model/written_values.hpp"
 
-namespace spilo::rest {
+namespace spilo {
 namespace {
 
 using SettingNames = std::initializer_list<std::string_view>;
@@ -121,4 +121,4 @@ json::Value public_restart_reasons(json::Value reasons) {
   return reasons;
 }
 
-}  // namespace spilo::rest
+}  // namespace spilo

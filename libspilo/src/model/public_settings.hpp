@@ -4,7 +4,7 @@
 
 #include "spilo/core/json.hpp"
 
-namespace spilo::rest {
+namespace spilo {
 
 // Returns the cluster's configuration with all its keys, and `hidden_value` for each hidden value.
 json::Value public_config(json::Value document);
@@ -12,4 +12,4 @@ json::Value public_config(json::Value document);
 // The same for {parameter: {old_value, new_value}}, as in Member::pending_restart_reason.
 json::Value public_restart_reasons(json::Value reasons);
 
-}  // namespace spilo::rest
+}  // namespace spilo
