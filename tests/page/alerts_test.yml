@@ -232,16 +232,16 @@ tests:
   - name: one disk is full in 5 hours, and another one in 50
     interval: 1m
     input_series:
-      - {series: 'spilo_wal_disk_free_bytes{job="spilo", scope="a", name="n1"}', values: 3000-10x60}
-      - {series: 'spilo_wal_disk_free_bytes{job="spilo", scope="a", name="n2"}', values: 3000-1x60}
+      - {series: 'spilo_disk_free_bytes{job="spilo", scope="a", name="n1", volume="data"}', values: 3000-10x60}
+      - {series: 'spilo_disk_free_bytes{job="spilo", scope="a", name="n1", volume="wal"}', values: 3000-1x60}
     alert_rule_test:
       - {alertname: SpiloDiskFillsUp, eval_time: 30m}
       - alertname: SpiloDiskFillsUp
         eval_time: 31m
         exp_alerts:
-          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1, volume: data}
             exp_annotations:
-              summary: "At the rate of the last hour, the WAL disk of n1 of a is full within 6 hours."
+              summary: "At the rate of the last hour, the volume data of n1 of a is full within 6 hours."
               runbook_url: libspilo/manual/monitoring.md#a-disk-fills-up
   - name: the newest backup of a cluster counts
     interval: 1m
@@ -338,3 +338,135 @@ tests:
             exp_annotations:
               summary: "PostgreSQL on n1 of a has invalidated a logical slot, so its reader has lost changes."
               runbook_url: libspilo/manual/replication.md#logical-slots
+  - name: a replica replays little WAL late
+    interval: 1m
+    input_series:
+      - {series: 'spilo_replay_lag_seconds{job="spilo", scope="a", name="n1"}', values: 90x20}
+      - {series: 'spilo_replay_lag_seconds{job="spilo", scope="a", name="n2"}', values: 20x20}
+    alert_rule_test:
+      - {alertname: SpiloReplayLate, eval_time: 4m}
+      - alertname: SpiloReplayLate
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "n1 of a replays WAL more than a minute late."
+              runbook_url: libspilo/manual/monitoring.md#a-replica-lags
+  - name: wraparound is near
+    interval: 1m
+    input_series:
+      - {series: 'spilo_wraparound_age{job="spilo", scope="a", name="n1"}', values: 1100000000x20}
+      - {series: 'spilo_wraparound_age{job="spilo", scope="a", name="n2"}', values: 400000000x20}
+    alert_rule_test:
+      - {alertname: SpiloWraparoundNear, eval_time: 14m}
+      - alertname: SpiloWraparoundNear
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "n1 of a has used half of its transaction ids or multixact ids. At the end, PostgreSQL refuses writes."
+              runbook_url: libspilo/manual/monitoring.md#wraparound-is-near
+  - name: connections run out
+    interval: 1m
+    input_series:
+      - {series: 'spilo_connections{job="spilo", scope="a", name="n1"}', values: 95x20}
+      - {series: 'spilo_connections{job="spilo", scope="a", name="n2"}', values: 95x20}
+      - {series: 'spilo_connection_limit{job="spilo", scope="a", name="n1"}', values: 97x20}
+      - {series: 'spilo_connection_limit{job="spilo", scope="a", name="n2"}', values: 197x20}
+    alert_rule_test:
+      - {alertname: SpiloConnectionsRunOut, eval_time: 4m}
+      - alertname: SpiloConnectionsRunOut
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "n1 of a uses more than 90% of its connections."
+              runbook_url: libspilo/manual/monitoring.md#connections-run-out
+  - name: a slot keeps much WAL
+    interval: 1m
+    input_series:
+      - {series: 'spilo_slot_retained_bytes{job="spilo", scope="a", name="n1"}', values: 600x20}
+      - {series: 'spilo_slot_retained_bytes{job="spilo", scope="a", name="n2"}', values: 600x20}
+      - {series: 'spilo_wal_disk_free_bytes{job="spilo", scope="a", name="n1"}', values: 1000x20}
+      - {series: 'spilo_wal_disk_free_bytes{job="spilo", scope="a", name="n2"}', values: 9000x20}
+    alert_rule_test:
+      - {alertname: SpiloSlotKeepsWal, eval_time: 14m}
+      - alertname: SpiloSlotKeepsWal
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "A replication slot on n1 of a keeps WAL of more than half the free space."
+              runbook_url: libspilo/manual/monitoring.md#a-disk-fills-up
+  - name: a router is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="router-spilo", instance="r1"}', values: 0x20}
+      - {series: 'up{job="router-spilo", instance="r2"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: SpiloRouterDown, eval_time: 1m}
+      - alertname: SpiloRouterDown
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: router-spilo, instance: r1}
+            exp_annotations:
+              summary: "The router at r1 does not answer."
+              runbook_url: libspilo/manual/monitoring.md#a-router-has-a-problem
+  - name: a router serves no writes
+    interval: 1m
+    input_series:
+      - {series: 'spilo_router_phase{job="router-spilo", instance="r1", phase="serving"}', values: 0x20}
+      - {series: 'spilo_router_phase{job="router-spilo", instance="r2", phase="serving"}', values: 1x20}
+      - {series: 'spilo_router_phase{job="router-spilo", instance="r1", phase="waiting"}', values: 1x20}
+      - {series: 'spilo_router_phase{job="router-spilo", instance="r2", phase="waiting"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: SpiloRouterHasNoPrimary, eval_time: 0m}
+      - alertname: SpiloRouterHasNoPrimary
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: router-spilo, instance: r1, phase: serving}
+            exp_annotations:
+              summary: "The router at r1 reaches no primary, so its clients wait or fail."
+              runbook_url: libspilo/manual/monitoring.md#a-router-has-a-problem
+  - name: a router misses a server
+    interval: 1m
+    input_series:
+      - {series: 'spilo_router_server_up{job="router-spilo", instance="r1", server="s"}', values: 0x20}
+      - {series: 'spilo_router_server_up{job="router-spilo", instance="r2", server="s"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: SpiloRouterMissesServer, eval_time: 4m}
+      - alertname: SpiloRouterMissesServer
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: router-spilo, instance: r1, server: s}
+            exp_annotations:
+              summary: "The router at r1 can't log in to s, so it could not follow a failover there."
+              runbook_url: libspilo/manual/monitoring.md#a-router-has-a-problem
+  - name: a router misses the store
+    interval: 1m
+    input_series:
+      - {series: 'spilo_router_store_up{job="router-spilo", instance="r1"}', values: 0x20}
+      - {series: 'spilo_router_store_up{job="router-spilo", instance="r2"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: SpiloRouterMissesStore, eval_time: 4m}
+      - alertname: SpiloRouterMissesStore
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: router-spilo, instance: r1}
+            exp_annotations:
+              summary: "The router at r1 can't read the cluster, so it could not follow a failover."
+              runbook_url: libspilo/manual/monitoring.md#a-router-has-a-problem
+  - name: clients of a router wait
+    interval: 1m
+    input_series:
+      - {series: 'spilo_router_clients_waiting{job="router-spilo", instance="r1", port="write"}', values: 3x20}
+      - {series: 'spilo_router_clients_waiting{job="router-spilo", instance="r2", port="write"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: SpiloRouterClientsWait, eval_time: 4m}
+      - alertname: SpiloRouterClientsWait
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: router-spilo, instance: r1, port: write}
+            exp_annotations:
+              summary: "Clients of the router at r1 keep waiting on the port write."
+              runbook_url: libspilo/manual/monitoring.md#connections-run-out

@@ -27,8 +27,9 @@ node_start n1
 need "n1 leads" soon leader_is n1
 node_start n2
 need "n2 streams" soon replicas_stream
-# Only the addresses and the times differ from the example. rules_test.sh checks the times. The trend of the disk depends on the other tests.
-sed "s/15s/500ms/; s/targets: .*/targets: ['127.0.0.1:${REST_PORT[n1]}', '127.0.0.1:${REST_PORT[n2]}']/" "$example/prometheus.yml" >"$WORK/prometheus.yml"
+# Only the addresses, the times and the lack of routers differ from the example. rules_test.sh checks the times.
+# The trend of the disk depends on the other tests.
+sed "/# The routers/,\$d; s/15s/500ms/; s/targets: .*/targets: ['127.0.0.1:${REST_PORT[n1]}', '127.0.0.1:${REST_PORT[n2]}']/" "$example/prometheus.yml" >"$WORK/prometheus.yml"
 sed 's/for: .*/for: 2s/; s/6 \* 3600/0/' "$example/alerts.yml" >"$WORK/alerts.yml"
 free_port port
 "$prometheus" "--config.file=$WORK/prometheus.yml" "--storage.tsdb.path=$WORK/metrics" "--web.listen-address=127.0.0.1:$port" 2>"$WORK/prometheus.out" &
@@ -36,7 +37,7 @@ server=$!
 disown
 while read -r metric; do
   need "the agents export $metric" soon has_series "$metric"
-done < <(grep -oP '\w+(?=\{job=)' "$example/alerts.yml" | sort -u)
+done < <(grep -oP '\w+(?=\{job=~"spilo)' "$example/alerts.yml" | sort -u)
 need "no alert" soon alerts_are ""
 need "each query of the dashboard has a result" \
   soon "$here/dashboard.py" "$example/dashboard.json" "$port" spilo-demo

@@ -21,7 +21,7 @@ check_file() {
   values_of runbook_url $rules | sed "s|.*|[runbook]($(realpath --relative-to="$work" .)/&)|" >"$work/runbooks.md"
   tests/tidy/links.py "$work/runbooks.md"
   # The chart replaces this selector. A metric without it would count the nodes of other releases.
-  ! grep -v '^ *#' $rules | grep -P '\b(up|(patroni|spilo)_\w++)(?!\{job=~"spilo\.\*"\})[ )[{]' || die "a metric has another selector"
+  ! grep -v '^ *#' $rules | grep -P '\b(up|(patroni|spilo)_\w++)(?!\{job=~"(router-)?spilo\.\*"[,}])[ )[{]' || die "a metric has another selector"
 }
 
 # render VALUES: writes the objects to $work/objects, and the rules in them to $work/rules.yml.
@@ -35,13 +35,15 @@ check_chart() {
   helm=$(kubernetes_program helm) || { echo "helm is missing; put it into the PATH, or install micromamba"; exit 77; }
   export KUBECONFIG=/dev/null
   [[ $("$helm" template db examples/kubernetes/chart) != *monitoring.coreos.com* ]] || die "the default needs the Prometheus operator"
-  render monitoring.manualUrl=https://git.example/spilo/,monitoring.labels.release=metrics
+  render monitoring.manualUrl=https://git.example/spilo/,monitoring.labels.release=metrics,router.enabled=true
   diff <(values_of alert $rules) <(values_of alert "$work/rules.yml") || die "the chart has other alerts"
   grep -q 'replacement: "spilo/shop/db"' "$work/objects" || die "the Pods do not get the job of the release"
-  [ "$(grep -o 'job=[^}]*' "$work/rules.yml" | sort -u)" = 'job="spilo/shop/db"' ] || die "the rules select another job"
-  [ "$(grep -c '"release":"metrics"' "$work/objects")" = 2 ] || die "monitoring.labels has no effect"
+  [ "$(grep -o 'job=[^}]*' "$work/rules.yml" | sed 's/,.*//' | sort -u | xargs)" = 'job=router-spilo/shop/db job=spilo/shop/db' ] ||
+    die "the rules select another job"
+  [ "$(grep -c '"release":"metrics"' "$work/objects")" = 3 ] || die "monitoring.labels has no effect"
   grep -q 'runbook_url: https://git.example/spilo/libspilo/manual/troubleshooting.md#' "$work/rules.yml" || die "monitoring.manualUrl has no effect"
   render nodes=1
+  ! grep SpiloRouter "$work/rules.yml" || die "a release without routers has their alerts"
   ! grep SpiloNoFailoverCandidate "$work/rules.yml" || die "a single node would have this alert for ever"
 }
 "check_$1"

@@ -1,5 +1,6 @@
 # Alerts for clusters of libspilo. libspilo/manual/monitoring.md tells how to use them.
-# The name of the job that scrapes a cluster must begin with `spilo`. Each runbook_url is a path in libspilo's source tree.
+# The name of the job that scrapes a cluster must begin with `spilo`, and that of its routers with `router-spilo`.
+# Each runbook_url is a path in libspilo's source tree.
 groups:
   - name: spilo
     rules:
@@ -102,11 +103,11 @@ groups:
           summary: "{{ $labels.name }} of {{ $labels.scope }} can't lead, because its guard or its watchdog does not work."
           runbook_url: libspilo/manual/monitoring.md#the-guard-is-missing
       - alert: SpiloDiskFillsUp
-        expr: predict_linear(spilo_wal_disk_free_bytes{job=~"spilo.*"}[1h], 6 * 3600) < 0
+        expr: predict_linear(spilo_disk_free_bytes{job=~"spilo.*"}[1h], 6 * 3600) < 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "At the rate of the last hour, the WAL disk of {{ $labels.name }} of {{ $labels.scope }} is full within 6 hours."
+          summary: "At the rate of the last hour, the volume {{ $labels.volume }} of {{ $labels.name }} of {{ $labels.scope }} is full within 6 hours."
           runbook_url: libspilo/manual/monitoring.md#a-disk-fills-up
       # Raise the age if you make backups less often than daily.
       - alert: SpiloBackupOld
@@ -159,3 +160,68 @@ groups:
         annotations:
           summary: "PostgreSQL on {{ $labels.name }} of {{ $labels.scope }} has invalidated a logical slot, so its reader has lost changes."
           runbook_url: libspilo/manual/replication.md#logical-slots
+      - alert: SpiloReplayLate
+        expr: spilo_replay_lag_seconds{job=~"spilo.*"} > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} of {{ $labels.scope }} replays WAL more than a minute late."
+          runbook_url: libspilo/manual/monitoring.md#a-replica-lags
+      - alert: SpiloWraparoundNear
+        expr: spilo_wraparound_age{job=~"spilo.*"} > 1e9
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.name }} of {{ $labels.scope }} has used half of its transaction ids or multixact ids. At the end, PostgreSQL refuses writes."
+          runbook_url: libspilo/manual/monitoring.md#wraparound-is-near
+      - alert: SpiloConnectionsRunOut
+        expr: spilo_connections{job=~"spilo.*"} / spilo_connection_limit{job=~"spilo.*"} > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} of {{ $labels.scope }} uses more than 90% of its connections."
+          runbook_url: libspilo/manual/monitoring.md#connections-run-out
+      - alert: SpiloSlotKeepsWal
+        expr: spilo_slot_retained_bytes{job=~"spilo.*"} > spilo_wal_disk_free_bytes{job=~"spilo.*"} / 2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replication slot on {{ $labels.name }} of {{ $labels.scope }} keeps WAL of more than half the free space."
+          runbook_url: libspilo/manual/monitoring.md#a-disk-fills-up
+  - name: spilo-routers
+    rules:
+      - alert: SpiloRouterDown
+        expr: up{job=~"router-spilo.*"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The router at {{ $labels.instance }} does not answer."
+          runbook_url: libspilo/manual/monitoring.md#a-router-has-a-problem
+      - alert: SpiloRouterHasNoPrimary
+        expr: spilo_router_phase{job=~"router-spilo.*", phase="serving"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The router at {{ $labels.instance }} reaches no primary, so its clients wait or fail."
+          runbook_url: libspilo/manual/monitoring.md#a-router-has-a-problem
+      - alert: SpiloRouterMissesServer
+        expr: spilo_router_server_up{job=~"router-spilo.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The router at {{ $labels.instance }} can't log in to {{ $labels.server }}, so it could not follow a failover there."
+          runbook_url: libspilo/manual/monitoring.md#a-router-has-a-problem
+      - alert: SpiloRouterMissesStore
+        expr: spilo_router_store_up{job=~"router-spilo.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The router at {{ $labels.instance }} can't read the cluster, so it could not follow a failover."
+          runbook_url: libspilo/manual/monitoring.md#a-router-has-a-problem
+      - alert: SpiloRouterClientsWait
+        expr: spilo_router_clients_waiting{job=~"router-spilo.*"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of the router at {{ $labels.instance }} keep waiting on the port {{ $labels.port }}."
+          runbook_url: libspilo/manual/monitoring.md#connections-run-out
