@@ -30,6 +30,22 @@ TEST_CASE("a client shows tags, schedules, the history and silent members") {
   CHECK_FALSE(value(client.versions()).at(0).problem.empty());
 }
 
+TEST_CASE("a client records its changes with their reason, and no read") {
+  CliWorld world;
+  world.put_cluster();
+  const auto client = client_of(world).with_reason("ticket 7");
+  value(client.config());
+  CHECK_FALSE(world.get("events").has_value());
+
+  value(client.replace_config(R"({"ttl":11,"loop_wait":2,"retry_timeout":4})"));
+  const auto events = value(client.events());
+  REQUIRE(events.size() == 2);
+  CHECK(events[0].what == "Client::replace_config");
+  CHECK(events[0].outcome == "done");
+  CHECK(events[1].old_value + " " + events[1].new_value == "10 11");
+  CHECK(events[1].reason == "ticket 7");
+}
+
 TEST_CASE("a client sends the options of an order, and reports its refusal") {
   CliWorld world;
   StubApi api(answers(403, "Access is denied"));

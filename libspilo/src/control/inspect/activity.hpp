@@ -1,4 +1,4 @@
-// Who has changed the cluster, and who works on its servers.
+// Reads the events of the cluster, and the sessions on its servers.
 #pragma once
 
 #include <string>
