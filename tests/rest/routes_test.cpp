@@ -68,7 +68,8 @@ TEST_CASE("a request finds its route by method and first segment") {
     CAPTURE(route.segment);
     CHECK(seen.emplace(route.method, route.segment).second);
     const bool is_protected = route.method != "GET" || route.segment == "doctor" ||
-                              route.segment == "sessions" || route.segment == "fitness";
+                              route.segment == "sessions" || route.segment == "fitness" ||
+                              route.segment == "backends" || route.segment == "events";
     CHECK(is_protected == (route.caller != Caller::anybody));
   }
 }

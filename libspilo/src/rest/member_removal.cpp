@@ -40,7 +40,7 @@ std::string reason_to_keep(const PublicStatus& status, const NodeName& name) {
            "acknowledged commits. Let another standby take its place: see `spiloctl why`";
   if (view.failsafe && view.failsafe->contains(name))
     return "the leader still relies on its promise in failsafe mode, so its agent may run without "
-           "the store. Stop the agent, and try again";
+           "the store. Stop the agent, and try again after a ttl";
   if (view.failover.requested() && view.failover.candidate == name)
     return "a switchover to it is requested. Run `spiloctl flush CLUSTER switchover`";
   if (view.config->pause) return "a paused cluster drops no slot. Run `spiloctl resume`";
