@@ -9,6 +9,7 @@
 #include <mutex>
 #include <thread>
 
+#include "client_list.hpp"
 #include "session.hpp"
 #include "system.hpp"
 
@@ -67,7 +68,7 @@ void read_announcement(const std::string& payload, Link::Report& report) try {
 
 // The advisory locks of the protocol. Those with a higher first key name the stuck sessions.
 constexpr int first_key = 1936746860;
-enum class Lock { hold = 1, serving, present, active, unsurveyed, survey, busy = 9, stalled };
+enum class Lock { hold = 1, serving, present, active, unsurveyed, survey, clients, unlisted, busy, stalled };
 // The second key of WORKING is the server's time, so the lock of a frozen router counts only for 1 s.
 constexpr int working_key = first_key - 1;
 constexpr const char* tenths_now =
@@ -215,6 +216,8 @@ class Link::Observer {
     report_.others_restore = false;
     unsurveyed_ = busy_ = false;
     stamp_.clear();
+    unlisted_ = false;
+    listed_.clear();
     if (try_lock(Lock::serving, session)) observe(session);
     if (!orders_.closed) hold(session);
   }
@@ -228,8 +231,11 @@ class Link::Observer {
     std::optional<std::int64_t> earlier;
     report_.connection_limit =
         std::atol(session.query(proxy::connection_limit_sql).at(0).at(0).c_str());
-    const auto question = fmt::format(
-        "SELECT {}{}, {}", is_lock_free(Lock::hold), and_state, is_lock_free(Lock::survey));
+    const auto question = fmt::format("SELECT {}{}, {}, {}",
+                                      is_lock_free(Lock::hold),
+                                      and_state,
+                                      is_lock_free(Lock::survey),
+                                      is_lock_free(Lock::clients));
     while (!orders_.closed) {
       show_work(restores(), session);
       refresh_logins(session);
@@ -248,6 +254,7 @@ class Link::Observer {
         continue;  // the same
       }
       if (!standby && follow_survey(session, row.at(3) != "t")) continue;  // the same
+      if (list_clients(session, row.at(4) != "t")) continue;               // the same
 
       // The leader's position must be older than those of the replicas. Otherwise the WAL that was
       // written between two observations would count as lag.
@@ -299,6 +306,34 @@ class Link::Observer {
     if (!earlier.empty())
       session.query(fmt::format("SELECT pg_advisory_unlock_shared({}, {})", working_key, earlier));
     next_stamp_ = clock_now() + between_stamps;
+  }
+
+  // Names the clients for as long as the agent asks. Returns true if it has sent a statement.
+  bool list_clients(Session& session, bool asked) {
+    if (!asked) {
+      if (unlisted_ || !try_lock(Lock::unlisted, session)) return false;
+      if (!listed_.empty()) release_locks(fmt::format("classid < {}", 8 << 24), session);
+      listed_.clear();
+      return unlisted_ = true;
+    }
+
+    std::string statements;
+    for (const auto& keys : locks_of_clients(orders_.member.endpoint))
+      if (listed_.insert(keys).second)
+        statements +=
+            fmt::format("SELECT pg_try_advisory_lock_shared({}, '{}');", keys.first, keys.second);
+    if (statements.empty() && !unlisted_) return false;
+    try {
+      if (!statements.empty()) session.query(statements);
+    } catch (const std::runtime_error&) {
+      // A full lock table must not end this session, and must get its room back.
+      if (!session.idle()) throw;
+      release_locks(fmt::format("classid < {}", 8 << 24), session);
+      listed_.clear();
+      return false;
+    }
+    if (std::exchange(unlisted_, false)) release_locks(rows_of(Lock::unlisted), session);
+    return true;
   }
 
   // This router's sessions have their locks and channels again. Those of the other routers get a
@@ -492,6 +527,8 @@ class Link::Observer {
   bool busy_ = false;        // the session has that lock
   std::string stamp_;        // the second key of the session's lock WORKING; empty: it has none
   Time next_stamp_{};
+  bool unlisted_ = false;    // the session has that lock
+  ClientLocks listed_;
   Complaint about_server_, about_logins_;
 };
 

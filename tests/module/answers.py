@@ -13,7 +13,9 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Any, Union
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "router"))
 from protocol_client import SYNC, Client, Closed, execute, message, parse, query  # noqa: E402
@@ -24,13 +26,13 @@ ACCOUNT = pwd.getpwnam("postgres") if os.getuid() == 0 else None
 os.environ.update(PGUSER="postgres", PGPASSWORD="unused")
 
 
-def run(program, *arguments):
-    user = {"user": ACCOUNT.pw_uid, "group": ACCOUNT.pw_gid} if ACCOUNT else {}
-    command = [PROGRAMS / program, *map(str, arguments)]
-    return subprocess.run(command, check=True, cwd=WORK, stdout=subprocess.PIPE, **user).stdout
+def run(program: str, *arguments: object) -> bytes:
+    user: Any = {"user": ACCOUNT.pw_uid, "group": ACCOUNT.pw_gid} if ACCOUNT else {}
+    command = [str(PROGRAMS / program), *map(str, arguments)]
+    return bytes(subprocess.check_output(command, cwd=WORK, **user))
 
 
-def until(condition, what):
+def until(condition: Callable[[], object], what: str) -> None:
     deadline = time.monotonic() + 50
     while not condition():
         assert time.monotonic() < deadline, f"timed out: {what}"
@@ -38,9 +40,9 @@ def until(condition, what):
 
 
 class Server:
-    running = []
+    running: list["Server"] = []
 
-    def __init__(self, name, settings, source=None):
+    def __init__(self, name: str, settings: list[str], source: "Server | None" = None) -> None:
         self.data = WORK / name
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.port = free.getsockname()[1]
@@ -56,45 +58,46 @@ class Server:
         self.start()
         self.running.append(self)
 
-    def start(self):
+    def start(self) -> None:
         module = f"--shared_preload_libraries={WORK}/module.so"
         run("pg_ctl", "-D", self.data, "-l", f"{self.data}.log", "-o", module, "start")
         self.own = self.client(options="-c spilo.internal=on -c synchronous_commit=local")
 
-    def starts(self):
+    def starts(self) -> bool:
         with contextlib.suppress(subprocess.CalledProcessError):
             self.start()
             return True
+        return False
 
-    def stop(self):
+    def stop(self) -> None:
         run("pg_ctl", "-D", self.data, "-m", "immediate", "stop")
 
-    def client(self, **startup):
+    def client(self, **startup: str) -> Client:
         return Client("127.0.0.1", self.port, tls="off", **startup)
 
 
 class Request:
     """A request of a new session, whose answer is read later."""
 
-    def __init__(self, request, **startup):
+    def __init__(self, request: "str | bytes", **startup: str) -> None:
         self.client = primary.client(**startup)
         self.pid = struct.unpack("!i", self.client.key[:4])[0]
         self.client.send(query(request) if isinstance(request, str) else request)
 
-    def waits_for(self, event):
+    def waits_for(self, event: str) -> "Request":
         question = f"SELECT wait_event FROM pg_stat_activity WHERE pid = {self.pid}"
         until(lambda: primary.own.ask(question) == event, f"a wait for {event}")
         return self
 
-    def cancel(self):
+    def cancel(self) -> None:
         self.client.cancel()
         status = Path(f"/proc/{self.pid}/status")
         until(lambda: "ShdPnd:\t0000000000000000" in status.read_text(), "the signal")
 
-    def terminate(self):
+    def terminate(self) -> None:
         primary.own.ask(f"SELECT pg_terminate_backend({self.pid})")
 
-    def answer(self):
+    def answer(self) -> str:
         """The types of the messages up to ReadyForQuery, and the SQLSTATE of an error."""
         found = ""
         try:
@@ -111,39 +114,39 @@ class Request:
 class Stall:
     """The standby confirms nothing meanwhile."""
 
-    def __enter__(self):
+    def __enter__(self) -> None:
         question = "SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"
         until(lambda: primary.own.ask(question), "the standby")
         assert Request("SELECT 1").answer() == "TDC"
         self.sender = int(primary.own.ask(question))
         os.kill(self.sender, signal.SIGSTOP)
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         os.kill(self.sender, signal.SIGCONT)
 
 
-def set_gate(state, number=None):
+def set_gate(state: str, number: int = 0) -> None:
     assert primary.own.ask(f"SET spilo.gate = '{state} {number or time.monotonic_ns()}'") == ""
 
 
-def lease_expires():
+def lease_expires() -> Request:
     """Reads until a read waits. Returns that request."""
     return Request("DO 'BEGIN LOOP PERFORM pg_sleep(0.01) FROM t; END LOOP; END'").waits_for(
         "Extension"
     )
 
 
-def expect(request, *answers):
+def expect(request: Request, *answers: str) -> None:
     got = request.answer()
     assert got in answers, f"got {got!r} instead of {answers}"
 
 
-def test_cancel_leaves_commit_waiting():
+def test_cancel_leaves_commit_waiting() -> None:
     set_gate("open")
     for name in "ab":
         primary.own.ask(f"BEGIN; INSERT INTO t VALUES (NULL); PREPARE TRANSACTION '{name}'")
     insert = "INSERT INTO t VALUES (NULL)"
-    cases = [
+    cases: list[tuple[Union[str, bytes], str]] = [
         (insert, "C"),
         (parse("", insert) + execute("") + SYNC, "12C"),
         (f"BEGIN; {insert}; COMMIT", "CCC"),
@@ -165,7 +168,7 @@ def test_cancel_leaves_commit_waiting():
     primary.own.ask("ROLLBACK PREPARED 'a'")
 
 
-def test_cancel_is_no_error_of_committed_transaction():
+def test_cancel_is_no_error_of_committed_transaction() -> None:
     for commit in "COMMIT", "COMMIT AND CHAIN":
         request = Request("BEGIN; INSERT INTO t VALUES (NULL)", options="-c synchronous_commit=off")
         assert request.client.results() == []
@@ -176,13 +179,13 @@ def test_cancel_is_no_error_of_committed_transaction():
         expect(request, "C")
 
 
-def test_timeout_ends_committing_loop():
+def test_timeout_ends_committing_loop() -> None:
     loop = "DO 'BEGIN LOOP INSERT INTO t VALUES (NULL); COMMIT; END LOOP; END'"
     for _ in range(10):
         expect(Request(loop, options="-c statement_timeout=30"), "E57014")
 
 
-def test_failed_commit_prepared_leaves_session_cancellable():
+def test_failed_commit_prepared_leaves_session_cancellable() -> None:
     request = Request("BEGIN; SAVEPOINT s; COMMIT PREPARED 'none'")
     assert request.client.results() == ["25001"]
     request.client.send(query("ROLLBACK TO s; SELECT pg_sleep(100)"))
@@ -192,7 +195,8 @@ def test_failed_commit_prepared_leaves_session_cancellable():
 
 # Each statement has begun before the lease expires, and has its result only afterwards.
 LOCK = "pg_advisory_xact_lock_shared(1)"
-LATE_ANSWERS = [
+Case = tuple[Union[str, bytes], str, str]  # the request, its messages so far, and its answer
+LATE_ANSWERS: list[Case] = [
     (f"SELECT {LOCK}, 'old'", "T", "TDC"),
     (f"SELECT FROM t WHERE {LOCK}::text = 'no row'", "T", "TC"),
     (f"COPY (SELECT {LOCK}, 'old') TO STDOUT", "H", "HdcC"),
@@ -203,7 +207,7 @@ LATE_ANSWERS = [
 ]
 
 
-def hold_late_answers(end):
+def hold_late_answers(end: Callable[[Request], object]) -> Iterable[tuple[Request, Case]]:
     primary.own.ask("SELECT pg_advisory_lock(1)")
     requests = [Request(sql).waits_for("advisory") for sql, _, _ in LATE_ANSWERS]
     with Stall():
@@ -218,22 +222,22 @@ def hold_late_answers(end):
     return zip(requests, LATE_ANSWERS)
 
 
-def test_answers_wait_for_standby():
+def test_answers_wait_for_standby() -> None:
     for request, (_, _, answer) in hold_late_answers(id):
         expect(request, answer)
 
 
-def test_cancel_discards_answer():
+def test_cancel_discards_answer() -> None:
     for request, (_, before, _) in hold_late_answers(Request.cancel):
         expect(request, before + "E57014")
 
 
-def test_termination_discards_answer():
+def test_termination_discards_answer() -> None:
     for request, (_, before, _) in hold_late_answers(Request.terminate):
         expect(request, before + " closed 57P01", before + " closed none")
 
 
-def test_cancel_is_no_error_of_foreign_commit():
+def test_cancel_is_no_error_of_foreign_commit() -> None:
     primary.own.ask(
         "CREATE EXTENSION postgres_fdw;"
         " CREATE SERVER f FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1',"
@@ -251,7 +255,7 @@ def test_cancel_is_no_error_of_foreign_commit():
     expect(request, "C")
 
 
-def test_timeout_ends_wait_and_nothing_runs():
+def test_timeout_ends_wait_and_nothing_runs() -> None:
     with Stall():
         reader = lease_expires()
         options = "-c statement_timeout=50 -c synchronous_commit=off"
@@ -264,7 +268,7 @@ def test_timeout_ends_wait_and_nothing_runs():
     until(lambda: primary.own.ask("SHOW spilo.gate_wait") == "0", "the confirmation")
 
 
-def test_only_latest_command_of_superuser_opens_gate():
+def test_only_latest_command_of_superuser_opens_gate() -> None:
     primary.own.ask("CREATE ROLE plain LOGIN")
     assert primary.client(user="plain").ask(f"SET spilo.gate = 'open {2**62}'") == "42501"
     assert primary.client().ask("SET spilo.internal = on") == "55P02"
@@ -276,7 +280,7 @@ def test_only_latest_command_of_superuser_opens_gate():
         expect(request, "TDC")
 
 
-def test_idle_server_writes_no_probe():
+def test_idle_server_writes_no_probe() -> None:
     assert Request("SELECT 1").answer() == "TDC"
     begin = primary.own.ask("SELECT pg_current_wal_insert_lsn()")
     primary.own.ask("SELECT pg_sleep(0.6)")
@@ -286,12 +290,12 @@ def test_idle_server_writes_no_probe():
     assert b"COMMIT" in records and b"NOOP" not in records
 
 
-def retries(row):
+def retries(row: int) -> tuple[Request, Request]:
     insert = f"INSERT INTO t VALUES ({row})"
     return Request(insert + " ON CONFLICT DO NOTHING"), Request(insert)
 
 
-def test_retry_of_terminated_commit_waits():
+def test_retry_of_terminated_commit_waits() -> None:
     set_gate("open")
     with Stall():
         first = Request("INSERT INTO t VALUES (1)").waits_for("SyncRep")
@@ -305,7 +309,7 @@ def test_retry_of_terminated_commit_waits():
     expect(requests[1], "E23505")
 
 
-def test_retry_of_terminated_commit_prepared_waits():
+def test_retry_of_terminated_commit_prepared_waits() -> None:
     set_gate("open")
     primary.own.ask("BEGIN; INSERT INTO t VALUES (NULL); PREPARE TRANSACTION 'a'")
     with Stall():
@@ -316,7 +320,7 @@ def test_retry_of_terminated_commit_prepared_waits():
     expect(retry, "E42704")
 
 
-def test_retry_beside_killed_postmaster_gets_no_answer():
+def test_retry_beside_killed_postmaster_gets_no_answer() -> None:
     expect(Request("INSERT INTO t VALUES (NULL)"), "C")
     set_gate("open")
     with Stall():
@@ -333,7 +337,7 @@ def test_retry_beside_killed_postmaster_gets_no_answer():
     assert all(answer.startswith(" closed") for answer in answers), answers
 
 
-def test_retry_after_crash_waits():
+def test_retry_after_crash_waits() -> None:
     set_gate("open")
     assert Request("SELECT 1").answer() == "TDC"
     standby.stop()
@@ -355,7 +359,7 @@ def test_retry_after_crash_waits():
     expect(requests[1], "E23505")
 
 
-def test_subscription_confirms_what_standby_has():
+def test_subscription_confirms_what_standby_has() -> None:
     publisher = Server("publisher", ["wal_level=logical"])
     publisher.own.ask("CREATE TABLE s (n int); CREATE PUBLICATION p FOR TABLE s")
     primary.own.ask("CREATE TABLE s (n int)")

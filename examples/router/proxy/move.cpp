@@ -187,6 +187,7 @@ void Relay::adopt_new_server(Restoring& restoring) {
   }
   const auto last = std::exchange(backend_, std::move(restoring.dial.backend)).state;
   episode_ = {};
+  listed_.set(backend_.endpoint, process(), client_.stream->socket());
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
 
   if (last.goes_first()) {

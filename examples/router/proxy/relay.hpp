@@ -4,6 +4,7 @@
 
 #include <variant>
 
+#include "client_list.hpp"
 #include "proxy/arrival.hpp"
 #include "proxy/farewell.hpp"
 #include "proxy/passage.hpp"
@@ -115,6 +116,7 @@ class Relay final : public Task {
   Discard discard_ = Discard::nothing;
   bool leaves_ = false;  // the client has sent Terminate
   Time last_answer_{};
+  ListedClient listed_;
 };
 
 }  // namespace router::proxy

@@ -191,6 +191,8 @@ struct NodeView {
   bool has_module = false;
   // Why a server that answers lacks the module. Empty: it has the module, or only needs a restart.
   std::string module_problem = {};
+  // Replica: for how long it has had WAL that it has not replayed yet.
+  std::chrono::seconds replay_delay{};
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }
