@@ -123,6 +123,20 @@ class Builder {
         ->check(CLI::PositiveNumber)
         ->type_name("SEC");
   }
+  CLI::Option* wait_for_work(CLI::App& sub, const char* text) {
+    const auto keep = [this](double seconds) { line_.verb.work_wait_s = seconds; };
+    return sub.add_option_function<double>("--wait", keep, text)
+        ->check(CLI::Range(0, 1'000'000).description(""))
+        ->type_name("SEC");
+  }
+  void running_work(CLI::App& sub) {
+    auto& v = line_.verb;
+    wait_for_work(sub, "how long to wait for DDL and index builds (600)");
+    auto* spares =
+        sub.add_flag("--no-terminate", v.no_terminate, "also wait for each long transaction");
+    sub.add_flag("--terminate", v.terminate, "do not wait, and terminate running work")
+        ->excludes(spares);
+  }
   void timeout(CLI::App& sub, const char* text) {
     sub.add_option("--timeout", line_.verb.timeout_s, text)
         ->check(CLI::PositiveNumber)
@@ -273,6 +287,8 @@ void add_handovers(Builder& make) {
       "--no-terminate", v.no_terminate, "give up instead of terminating a long transaction");
   make.force(planned);
   make.no_wait(planned);
+  make.wait_for_work(planned, "wait this long for DDL and index builds, and never terminate them")
+      ->excludes("--scheduled", "--no-wait");
   make.timeout(planned, "how long to wait for the outcome (30 s, or more with a long loop_wait)");
 
   auto& forced =
@@ -305,6 +321,7 @@ void add_upgrade(Builder& make) {
   auto* check = sub.add_flag("--check", v.check, "only run the checks, which change nothing");
   sub.add_flag("--abort", v.abort, "roll back to the old version, unless the new one has run")
       ->excludes(to, check);
+  make.running_work(sub);
   make.force(sub);
   make.timeout(sub, "how long to wait for the outcome (no limit); the upgrade continues");
 }
@@ -371,6 +388,7 @@ void add_actions(Builder& make) {
                   v.restart_timeout,
                   "how long a start may take before a primary is failed over")
       ->type_name("TIME");
+  make.running_work(again);
   make.force(again);
   make.no_wait(again);
   again

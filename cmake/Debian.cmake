@@ -37,7 +37,10 @@ set(CPACK_DEBIAN_PROGRAMS_PACKAGE_NAME spilo)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_RECOMMENDS postgresql)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SUGGESTS "etcd-client, etcd-server, pgbackrest, pgbouncer (>= 1.18)")
-set(CPACK_DEBIAN_PROGRAMS_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_LIST_DIR}/debian/conffiles)
+set(CPACK_DEBIAN_PROGRAMS_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_LIST_DIR}/debian/conffiles
+  ${CMAKE_CURRENT_LIST_DIR}/debian/postinst ${CMAKE_CURRENT_LIST_DIR}/debian/postrm)
+set(CPACK_DEBIAN_PROGRAMS_PACKAGE_CONTROL_STRICT_PERMISSION ON)
+set(CPACK_DEBIAN_PROGRAMS_PACKAGE_PREDEPENDS adduser)
 set(CPACK_COMPONENT_PROGRAMS_DESCRIPTION "high availability for PostgreSQL - agent and command line
 The agent spilod keeps the PostgreSQL server of this machine in its cluster,
 spilo-setup sets a cluster up, spiloctl operates it, spilo-backup makes its

@@ -8,6 +8,7 @@
 #include "cli/app.hpp"
 #include "cli/render.hpp"
 #include "control/base/cluster.hpp"
+#include "control/members/spared_work.hpp"
 #include "model/cluster_view.hpp"
 
 namespace spilo::cli {
@@ -24,6 +25,8 @@ struct VerbOptions {
   bool force = false;
   bool no_wait = false;
   bool no_terminate = false;
+  bool terminate = false;
+  std::optional<double> work_wait_s;
   bool wait = false;
   double timeout_s = 0;  // 0: the default of the command
   std::string role;
@@ -109,6 +112,9 @@ Exit completion(App& app, const VerbOptions& options);
 // In most commands the first positional argument is the cluster, and the others are its members.
 std::string cluster_word(const VerbOptions& options);
 std::vector<std::string> member_words(const VerbOptions& options);
+
+// How long the command waits for which work. With --compat it waits only if it is told to.
+Patience patience_in(const App& app, const VerbOptions& options);
 
 // Throws Stop with a usage error unless `role` is leader, primary, standby-leader, replica,
 // standby, any or empty.

@@ -104,6 +104,8 @@ Exit edit_config(App& app, const VerbOptions& options) {
   const InterruptNotice notice(change_was_sent, app.options().compat);
   replace_config(cluster, picture, after);
   app.say("Configuration changed");
+  for (const auto& sentence : overridden_changes(cluster, picture.view, before, after))
+    app.note("Warning: " + sentence);
   return Exit::done;
 }
 

@@ -125,7 +125,16 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
                "changed: repeat the command.");
 
   const InterruptNotice notice(request_goes_on, app.options().compat);
-  const auto outcome = hand_over(cluster, picture, request);
+  SparedWork work(cluster,
+                  options.work_wait_s ? patience_in(app, options) : Patience{Spares::nothing, {}});
+  const bool stops_now = is_switchover && !request.at && !request.no_wait && !app.compat();
+  const auto* leader = stops_now ? picture.view.member(NodeName(request.leader)) : nullptr;
+  HandoverReport outcome;
+  do {
+    if (leader != nullptr) work.await(*leader);
+    request.spare_ddl = work.for_agent() == Spares::ddl;
+    outcome = hand_over(cluster, picture, request);
+  } while (leader != nullptr && work.must_repeat(*leader, outcome));
   if (!outcome.advice.empty()) app.note(outcome.advice);
   const bool stamped = outcome.code == Exit::done || outcome.table;
   if (!outcome.text.empty()) app.say((stamped ? app.stamp() + " " : "") + outcome.text);
@@ -140,6 +149,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
       app.note(fmt::format("{} can't be read: {}", cluster.where(), now.error().text()));
     }
   }
+  if (const auto last = work.terminated(); !last.empty()) app.say(last);
   return outcome.code == Exit::done ? Exit::done : app.refused(outcome.code);
 }
 

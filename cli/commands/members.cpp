@@ -75,6 +75,13 @@ void require_role(const std::string& role) {
                     role));
 }
 
+Patience patience_in(const App& app, const VerbOptions& options) {
+  const bool terminates = options.terminate || (app.compat() && !options.no_terminate);
+  return patience_of(options.no_terminate,
+                     terminates,
+                     from_seconds(options.no_wait ? 0 : options.work_wait_s.value_or(600)));
+}
+
 std::string cluster_word(const VerbOptions& options) {
   return options.words.empty() ? std::string() : options.words.front();
 }
@@ -133,8 +140,9 @@ Exit restart(App& app, const VerbOptions& given) {
   const RestartPlan plan = plan_restart(app, options, picture.view);
   const InterruptNotice notice(request_goes_on, app.options().compat);
   Exit code = Exit::done;
+  SparedWork work(cluster, patience_in(app, options));
   for (auto it = members.begin(); it != members.end(); ++it) {
-    const auto result = app.tell(restart_member(cluster, picture.view, plan, *it));
+    const auto result = app.tell(restart_member(cluster, picture.view, plan, *it, work));
     code = worse(code, result);
     if (!in_turn || result == Exit::done || it + 1 == members.end()) continue;
     // A member that refuses, for example because it has the new version already, still serves.
@@ -147,6 +155,7 @@ Exit restart(App& app, const VerbOptions& given) {
         it->name.str()));
     break;
   }
+  if (const auto last = work.terminated(); !last.empty() && !app.compat()) app.say(last);
   return code;
 }
 

@@ -10,7 +10,8 @@ Exit rolling_restart(App& app, const VerbOptions& options) {
   // With --compat a refused restart counts as done, and the next member would follow.
   if (app.compat())
     throw WrongArguments("patronictl has no --rolling. Use spiloctl without --compat.");
-  const RollingRequest request{member_words(options), options.pending, options.pg_version};
+  const RollingRequest request{
+      member_words(options), options.pending, options.pg_version, {}, patience_in(app, options)};
 
   Cluster cluster(app, load_settings(app), cluster_word(options));
   const Picture picture = cluster.load();

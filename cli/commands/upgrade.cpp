@@ -61,6 +61,7 @@ Exit upgrade_cluster(App& app, const VerbOptions& options) {
   const int to = target_of(options);
   Cluster cluster(app, load_settings(app), cluster_word(options));
   MajorUpgrade upgrade(cluster, to, from_seconds(options.timeout_s));
+  upgrade.patience = patience_in(app, options);
   const auto run = [&](bool only_check) {
     const auto view = cluster.load().view;
     require_members(cluster, view);

@@ -14,6 +14,7 @@ Release: 1
 Summary: High availability for PostgreSQL: agent and command line
 License: Apache-2.0 AND BSL-1.0 AND MIT AND BSD-3-Clause AND LGPL-2.1-or-later
 Provides: %{bundled_programs}
+Requires(pre): shadow-utils
 
 %description
 The agent spilod keeps the PostgreSQL server of this machine in its cluster,
@@ -61,6 +62,19 @@ for package in spilo libspilo1 libspilo-devel python3-spilo; do
     -path 'usr/share/*' -printf '%%%%doc "/%%p"\n' -o \
     -printf '"/%%p"\n' >"%{_builddir}/$package.files"
 done
+
+# The units run as postgres, also a router on a machine without PostgreSQL. The account has the
+# number and the home that PostgreSQL's packages give it, so they can be installed later.
+%pre
+getent group postgres >/dev/null || groupadd -r -o -g 26 postgres
+getent passwd postgres >/dev/null ||
+  useradd -r -o -u 26 -g postgres -M -d /var/lib/pgsql -s /bin/bash -c "PostgreSQL Server" postgres
+
+%post
+[ ! -d /run/systemd/system ] || systemctl daemon-reload || :
+
+%postun
+[ ! -d /run/systemd/system ] || systemctl daemon-reload || :
 
 %files -f spilo.files
 %files -n libspilo1 -f libspilo1.files

@@ -14,15 +14,6 @@ namespace {
 
 namespace control = spilo::control;
 
-class SilentCaller final : public control::Caller {
- public:
-  SilentCaller() : Caller(false) {}
-  void say(std::string_view /*line*/) override {}
-  void announce(std::string_view /*line*/) override {}
-  void note(std::string_view /*line*/) override {}
-  void phase(const spilo::ReportedDecision& /*decision*/, spilo::WallTime /*start*/) override {}
-};
-
 void with_cluster(const NodeBackups& node, const std::function<void(control::Cluster&)>& work) {
   // The first agent creates the file of an SQLite store.
   const auto* file = node.config.document.find_path("sqlite.path");
@@ -31,7 +22,7 @@ void with_cluster(const NodeBackups& node, const std::function<void(control::Clu
   control::Sources sources;
   sources.file = node.plan.server.node_file;
   try {
-    SilentCaller caller;
+    control::SilentCaller caller;
     control::Cluster cluster(caller, control::read_settings(sources, read_environment()), {});
     work(cluster);
   } catch (const control::Stop& stop) {

@@ -186,6 +186,7 @@ class Link::Observer {
         "SELECT {}{}, {}", is_lock_free(Lock::hold), and_state, is_lock_free(Lock::survey));
     while (!orders_.closed) {
       refresh_logins(session);
+      session.show_rotation(orders_.account);
       const auto row = session.query(question).at(0);
       if (is_notified(session) || row.at(0) != "t") return;
 

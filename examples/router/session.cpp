@@ -3,6 +3,7 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "config/rotation_label.hpp"
 #include "system.hpp"
 
 namespace router {
@@ -23,11 +24,25 @@ constexpr const char* session_options =
 
 Session::Session(const Endpoint& server, const Account& account, std::function<void()> on_silence)
     : on_silence_(std::move(on_silence)) {
+  if (log_in(server, account, account.password)) return;
+  const bool has_other =
+      !account.former_password.empty() && PQconnectionUsedPassword(connection_.get()) != 0;
+  if (!has_other || !log_in(server, account, account.former_password)) throw_error();
+}
+
+void Session::show_rotation(const Account& account) {
+  const auto label = spilo::config::rotation_label(account.former_password, account.password);
+  if (label == rotation_) return;
+  query(fmt::format("SET application_name = 'spilo-router{}{}'", label.empty() ? "" : " ", label));
+  rotation_ = label;
+}
+
+bool Session::log_in(const Endpoint& server, const Account& account, const std::string& password) {
   const Values parameters = {{"host", server.host},
                              {"port", std::to_string(server.port)},
                              {"dbname", "spilo_router"},
                              {"user", account.username},
-                             {"password", account.password},
+                             {"password", password},
                              {"sslmode", account.sslmode},
                              {"sslrootcert", account.sslrootcert},
                              {"sslcert", account.sslcert},
@@ -48,11 +63,11 @@ Session::Session(const Endpoint& server, const Account& account, std::function<v
       connection_.get(), [](void*, const char*) {}, nullptr);
   for (auto next = PGRES_POLLING_WRITING; next != PGRES_POLLING_OK;
        next = PQconnectPoll(connection_.get())) {
-    if (next == PGRES_POLLING_FAILED || PQstatus(connection_.get()) == CONNECTION_BAD)
-      throw_error();
+    if (next == PGRES_POLLING_FAILED || PQstatus(connection_.get()) == CONNECTION_BAD) return false;
     if (!wait(next == PGRES_POLLING_READING ? POLLIN : POLLOUT, lost_after))
       fail("the server does not answer");
   }
+  return true;
 }
 
 Session::Table Session::query(const std::string& statement) {

@@ -56,6 +56,7 @@ constexpr Key account_keys[] = {
     {"username", "", "the router's role; default: spilo_router or spilo_proxy"},
     {"password", "", "its password, as on the nodes"},
     {"password_file", "", "or a file with that password"},
+    {"former_password", "", "during a rotation: is tried after the password"},
     {"sslmode", "", "default: prefer, or verify-full with sslrootcert"},
     {"sslrootcert", "", "CA certificate of the PostgreSQL servers"},
     {"sslcert", "", "client certificate for the PostgreSQL servers"},
@@ -296,6 +297,7 @@ Account account_of(const Given& given, const Values& variables) {
                   given.path("sslcert"),
                   given.path("sslkey"),
                   given.has_store()};
+  account.former_password = given.text("former_password");
   if (account.username.empty()) account.username = "spilo_" + given.account();
   if (std::filesystem::path file = given.text("password_file"); !file.empty()) {
     // For LoadCredential= of systemd. An absolute path stays as it is.

@@ -32,6 +32,7 @@ struct Account {
   std::string username, password, sslmode, sslrootcert, sslcert, sslkey;
   // false: the nodes list the members, and the role may read no password hashes
   bool has_store = true;
+  std::string former_password = {};  // the role may still have it; empty: none
 };
 
 // The settings that a reload cannot change.

@@ -195,6 +195,26 @@ void Directory::change_ca(CaStep step) {
   cluster.ca_step = step;
 }
 
+void Directory::rotate(bool finishes) {
+  auto next = passwords();
+  if (!next.former.is_null()) {
+    next.former = {};
+    if (finishes) new_sources_[passwords_source] = passwords_text(next);
+    return;
+  }
+  if (finishes) return;
+
+  Objections out;
+  for (const auto& [path, settings] : all_settings())
+    for (const auto& [key, section] : own_passwords)
+      for (const char* name : {"password", "password_file"})
+        if (settings.find_path(fmt::format("{}.{}", section, name)) != nullptr)
+          out.add("{} sets {}.{}. Move that password to passwords.yml", path, section, name);
+  out.fail_if_any();
+  begin_rotation(next);
+  new_sources_[passwords_source] = passwords_text(next);
+}
+
 void Directory::renew(const std::string& machine) {
   renewals_.push_back(machine);
 }
@@ -452,6 +472,15 @@ void Directory::print_ca_steps() const {
         shell_word(path_));
 }
 
+void Directory::print_rotation_steps() const {
+  if (passwords().former.is_null()) return;
+  fmt::print(
+      "\nThe passwords are being rotated. Install app_router first. The last `install` on a "
+      "database\nmachine changes the roles, and says so. Only then run:\n"
+      "  spilo-setup rotate {} --finish\n",
+      shell_word(path_));
+}
+
 void Directory::print_next_steps() const {
   if (!renewals_.empty())
     fmt::print("The new certificates expire on {}. Run `spilo-setup renew` before that day.\n",
@@ -490,6 +519,7 @@ void Directory::print_next_steps() const {
                zone);
 
   print_ca_steps();
+  print_rotation_steps();
   print_addresses();
 }
 

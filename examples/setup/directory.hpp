@@ -33,6 +33,8 @@ class Directory {
 
   // Refuses to skip a step. Step 1 after step 3 begins another change.
   void change_ca(CaStep step);
+  // Begins a rotation of the passwords, unless one is under way. `finishes`: ends it instead.
+  void rotate(bool finishes);
   // The machine gets a new key and certificate.
   void renew(const std::string& machine);
   // Checks everything, and prints the changes and the next steps. Then makes the changes, unless
@@ -62,6 +64,7 @@ class Directory {
   Files generate(const std::vector<Bundle>& bundles) const;
   void print_next_steps() const;
   void print_ca_steps() const;
+  void print_rotation_steps() const;
   void print_addresses() const;
 
   std::string path_;

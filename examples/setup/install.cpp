@@ -11,6 +11,7 @@
 #include "setup/node_file.hpp"
 #include "setup/node_tools.hpp"
 #include "setup/recovery_progress.hpp"
+#include "setup/rotation.hpp"
 #include "setup/services.hpp"
 
 namespace setup {
@@ -151,6 +152,7 @@ bool install(const InstallOptions& options, bool dry_run) {
     Objections objections;
     check_no_recovery(objections, installation.next);
     check_trust(objections, installation);
+    check_passwords(objections, installation);
     objections.fail_if_any();
     etcd.plan(objections, installation.changes(etcd_ca));
     check_no_empty_cluster(objections, installation, etcd.joins());
@@ -177,8 +179,12 @@ bool install(const InstallOptions& options, bool dry_run) {
   etcd.complete();
   if (is_live && installation.bundle.machine.etcd) print_etcd_restart();
 
-  return !is_live || options.wait_seconds == 0 ||
-         await_services(installation.bundle, etcd, std::chrono::seconds(options.wait_seconds));
+  if (!is_live) return true;
+  if (options.wait_seconds > 0 &&
+      !await_services(installation.bundle, etcd, std::chrono::seconds(options.wait_seconds)))
+    return false;
+  if (installation.last) complete_rotation(installation.bundle);
+  return true;
 }
 
 }  // namespace setup

@@ -130,22 +130,31 @@ void check_ports(Objections& out, const Bundle& bundle) {
   check(router_unit(machine), "127.0.0.1", {router_status_port}, nullptr);
 }
 
-// Returns why the etcd that the unit would start is not fit for production, or an empty text.
-// Objects to a version that does not work at all.
+// The binary that the unit would start. Empty: none.
+std::string etcd_binary() {
+  return spilo::find_executable("etcd", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin");
+}
+
+// `outcome` is of `etcd --version`. Empty: it has no version.
+std::string etcd_version_in(const appliance::Outcome& outcome) {
+  constexpr std::string_view label = "etcd Version: ";
+  std::string version;
+  if (const auto at = outcome.output.find(label); at != std::string::npos)
+    std::istringstream(outcome.output.substr(at + label.size())) >> version;
+  return version;
+}
+
+// Returns why that etcd is not fit for production, or an empty text. Objects to a version that does
+// not work at all.
 std::string etcd_flaw(Objections& out) {
-  constexpr const char* path_of_systemd = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
-  const auto binary = spilo::find_executable("etcd", path_of_systemd);
+  const auto binary = etcd_binary();
   if (binary.empty()) return {};  // check_packages() reports it
 
   const auto outcome = appliance::run({binary, "--version"}, 60s);
-  constexpr std::string_view label = "etcd Version: ";
-  const auto at = outcome.output.find(label);
-  if (at == std::string::npos)
+  const auto version = etcd_version_in(outcome);
+  if (version.empty())
     return fmt::format(
         "`{} --version` prints no version ({}). Install etcd again", binary, outcome.words());
-
-  std::string version;
-  std::istringstream(outcome.output.substr(at + label.size())) >> version;
   if (!spilo::revokes_valid_leases(version)) return {};
   if (::strverscmp(version.c_str(), "3.4") < 0) {
     out.add(
@@ -256,6 +265,20 @@ void check_fitness(Objections& out,
     out.add("{}. To accept the risk, add --allow-old-etcd", flaw);
   else
     warn(flaw);
+}
+
+void check_etcd_can_shrink(Objections& out, bool allow_old_etcd) {
+  const auto version = etcd_version_in(appliance::run({etcd_binary(), "--version"}, 60s));
+  if (::strverscmp(version.c_str(), "3.5.22") >= 0) return;
+
+  const auto flaw = fmt::format(
+      "etcd {} can keep the lost members in its data, and they return with etcd 3.6", version);
+  if (allow_old_etcd)
+    return fmt::print(stderr, "warning: {}. Run 3.5.26 or later before you update to 3.6\n", flaw);
+  out.add(
+      "{}. Put etcd 3.5.22 or later into /usr/local/bin. To recover at once, add --allow-old-etcd, "
+      "and run 3.5.26 or later before you update to 3.6",
+      flaw);
 }
 
 void check_node(Objections& out,

@@ -13,6 +13,8 @@ void check_fitness(Objections& out,
                    const Bundle& bundle,
                    bool is_first_installation,
                    bool allow_old_etcd);
+// Whether this version of etcd can go on alone with its data, by --force-new-cluster.
+void check_etcd_can_shrink(Objections& out, bool allow_old_etcd);
 // Lets agent, router and backup service judge the node's file, as the user postgres. The
 // installation does not replace the files in `kept`.
 void check_node(Objections& out,

@@ -29,7 +29,8 @@ struct Arguments {
   std::string settings;
   int days = default_certificate_days;
   int ca_step = 0;
-  int reboot_wait_seconds = 600;
+  bool finish = false;
+  RebootOptions reboot;
   InstallOptions install;
   RecoveryOptions recovery;
 };
@@ -111,6 +112,17 @@ void describe_rebuild(CLI::App& command, Arguments& arguments) {
       command, arguments.install, "Read a copy of the machine's files, below this directory");
 }
 
+void describe_reboot(CLI::App& command, RebootOptions& options) {
+  command
+      .add_option("--wait",
+                  options.wait_seconds,
+                  "Seconds to wait for the machines, and for DDL and index builds; default: 600")
+      ->check(CLI::Range(0, 1'000'000).description(""));
+  auto* spares = command.add_flag(
+      "--no-terminate", options.no_terminate, "Also wait for each long transaction");
+  command.add_flag("--terminate", options.terminate, "Terminate running work")->excludes(spares);
+}
+
 void describe_create(CLI::App& command, Arguments& arguments) {
   auto& cluster = arguments.cluster;
   command.add_option("name", cluster.name, "The name of the cluster")->required();
@@ -159,6 +171,9 @@ void describe(CLI::App& app, Arguments& arguments) {
       ->required();
   change("remove", "Remove a machine").add_option("name", arguments.machine)->required();
   auto& renew = change("renew", "Give each machine a new key and certificate");
+  change("rotate", "Give the cluster's own roles and the REST interface new passwords")
+      .add_flag(
+          "--finish", arguments.finish, "Forget the former passwords, after all installations");
   auto& update = change("update", "Write the bundles again, after a change of settings.yml");
   describe_changeable(update, arguments.cluster);
   update.add_option("--zones", arguments.zones, "Zones of machines, as NAME=ZONE, with commas")
@@ -181,9 +196,9 @@ void describe(CLI::App& app, Arguments& arguments) {
       arguments);
   auto& rebuild = command("rebuild", "Write a lost directory again, from this machine's files");
   describe_rebuild(rebuild, arguments);
-  command("reboot", "Wait until all machines are healthy, hand over, and reboot this machine")
-      .add_option("--wait", arguments.reboot_wait_seconds, "Seconds to wait for them; default: 600")
-      ->check(CLI::Range(0, 1'000'000).description(""));
+  describe_reboot(
+      command("reboot", "Wait until all machines are healthy, hand over, and reboot this machine"),
+      arguments.reboot);
 
   for (auto* issuing : {&create, &add, &replace, &renew, &update, &change_ca, &rebuild})
     issuing->add_option("--days", arguments.days, "Lifetime of new certificates; default: 1825")
@@ -236,6 +251,7 @@ Directory changed_directory(const CLI::App& command, const Arguments& arguments)
       if (add_machine(cluster, machine)) directory.renew(machine.name);
   if (name == "replace") directory.renew(replace_machine(cluster, arguments.machine));
   if (name == "remove") remove_machine(cluster, arguments.machine);
+  if (name == "rotate") directory.rotate(arguments.finish);
   if (name == "change-ca") directory.change_ca(static_cast<CaStep>(arguments.ca_step));
   if (name == "update") {
     cluster.user_rules_first |= arguments.my_rules_first;
@@ -257,7 +273,7 @@ int perform(const CLI::App& command, const Arguments& arguments) {
   if (name == "install")
     return install(arguments.install, arguments.dry_run) ? 0 : not_ready_status;
   if (name == "reboot") {
-    reboot_machine(std::chrono::seconds(arguments.reboot_wait_seconds), arguments.dry_run);
+    reboot_machine(arguments.reboot, arguments.dry_run);
     return 0;
   }
 

@@ -14,6 +14,7 @@
 #include "config/installed_postgres.hpp"
 #include "config/sample.hpp"
 #include "os/distribution.hpp"
+#include "setup/rotation.hpp"
 #include "setup/zones.hpp"
 #include "spilo/config/load.hpp"
 
@@ -213,6 +214,13 @@ Value node_document(const Cluster& cluster, const Machine& machine, const Passwo
   auto document = parse_mapping(fmt::vformat(node_template, values), "the template of a node");
   if (cluster.silence_timeout)
     spilo::json::merge_patch(document, nested(silence_timeout_key, usual_silence_timeout));
+  if (!passwords.former.is_null()) {
+    for (const auto& [key, section] : own_passwords)
+      spilo::json::merge_patch(
+          document,
+          nested(std::string(section) + ".former_password", text_at(passwords.former, key)));
+    document.set("tags", nested(rotation_tag, rotation_of(document, "replication")));
+  }
   if (!machine.zone.empty()) document.set("site", machine.zone);
   if (const auto mode = suitable_cross_site(cluster); !mode.empty())
     spilo::json::merge_patch(document, nested(cross_site_key, mode));

@@ -2,11 +2,13 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <cstdlib>
 
 #include "setup/etcd_membership.hpp"
 #include "setup/node_file.hpp"
 #include "setup/node_tools.hpp"
 #include "setup/record.hpp"
+#include "setup/running_work.hpp"
 #include "setup/services.hpp"
 
 namespace setup {
@@ -93,10 +95,11 @@ class RebootQueue {
 };
 
 // The queue comes first: the machine before leaves it only after its services have stopped.
-Words troubles_of(const Record& record, const RebootQueue& queue) {
+Words troubles_of(const Record& record, const RebootQueue& queue, const RebootOptions& options) {
   auto out = queue.troubles();
   if (!record.data_dir.empty())
     for (auto& trouble : node_troubles(record)) out.push_back(std::move(trouble));
+  if (!record.data_dir.empty() && out.empty()) out = work_troubles(record.name, options);
   if (!record.etcd) return out;
 
   for (const auto& address : record.members)
@@ -105,12 +108,18 @@ Words troubles_of(const Record& record, const RebootQueue& queue) {
   return out;
 }
 
-void await_health(const Record& record, const RebootQueue& queue, std::chrono::seconds limit) {
+// The age of running work changes with each look.
+std::string without_age(const std::string& trouble) {
+  return trouble.substr(0, trouble.find('('));
+}
+
+void await_health(const Record& record, const RebootQueue& queue, const RebootOptions& options) {
   Words troubles;
-  await(after(limit), [&] {
-    const auto before = std::exchange(troubles, troubles_of(record, queue));
+  await(after(std::chrono::seconds(options.wait_seconds)), [&] {
+    const auto before = std::exchange(troubles, troubles_of(record, queue, options));
     for (const auto& trouble : troubles)
-      if (std::ranges::count(before, trouble) == 0) fmt::print("wait    {}\n", trouble);
+      if (std::ranges::count(before, without_age(trouble), without_age) == 0)
+        fmt::print("wait    {}\n", trouble);
     return troubles.empty();
   });
 
@@ -119,23 +128,34 @@ void await_health(const Record& record, const RebootQueue& queue, std::chrono::s
   out.fail_if_any("this machine was not rebooted");
 }
 
-void hand_over(const Record& record, const RebootQueue& queue, std::chrono::seconds limit) {
+// Returns a sentence about the work that the switchover has terminated. Empty: none.
+std::string hand_over(const Record& record,
+                      const RebootQueue& queue,
+                      const RebootOptions& options) {
   const auto file = node_path(record.name);
-  if (record.data_dir.empty() || running_leader(file) != record.name) return;
+  if (running_leader(file) != record.name) return {};
 
   fmt::print("switch  over from {}\n", record.name);
-  const auto outcome =
-      run_as_postgres({"spiloctl", "-c", file, "switchover", "--leader", record.name, "--force"});
-  fmt::print("{}", outcome.output);
-  if (!outcome.ok()) fail("this machine was not rebooted, because the switchover has failed");
-  await_health(record, queue, limit);
+  Words command = {"spiloctl", "-c", file, "switchover", "--leader", record.name, "--force"};
+  // This wait is for work that has only just begun. It must end before the place in the queue.
+  if (!options.terminate)
+    command.push_back(fmt::format("--wait={}", std::min(options.wait_seconds, 60)));
+  if (options.no_terminate) command.emplace_back("--no-terminate");
+  auto terminated = terminated_by(record.name, [&] {
+    const auto outcome = run_as_postgres(command);
+    fmt::print("{}", outcome.output);
+    if (!outcome.ok()) fail("this machine was not rebooted, because the switchover has failed");
+  });
+  await_health(record, queue, options);
+  return terminated;
 }
 
 }  // namespace
 
-void reboot_machine(std::chrono::seconds limit, bool dry_run) {
+void reboot_machine(const RebootOptions& options, bool dry_run) {
   require_root();
   use_plain_environment();
+  ::setenv("SPILOCTL_REASON", "spilo-setup reboot", 1);
   const auto record = read_record("");
   if (!record || record->address.empty())
     fail("run this command on a database machine or an etcd machine of spilo-setup");
@@ -143,10 +163,16 @@ void reboot_machine(std::chrono::seconds limit, bool dry_run) {
     fail("an earlier spilo-setup has installed this machine. Install its bundle again first");
 
   const RebootQueue queue(*record, !dry_run);
-  await_health(*record, queue, limit);
+  await_health(*record, queue, options);
   if (dry_run)
     return fmt::print("The cluster can do without {}. Nothing was changed.\n", record->name);
-  hand_over(*record, queue, limit);
+  Words last_line;
+  if (!record->data_dir.empty()) {
+    if (auto terminated = hand_over(*record, queue, options); !terminated.empty())
+      last_line.push_back(std::move(terminated));
+    if (const auto work = work_on(record->name); !work.empty())
+      last_line.push_back(fmt::format("Terminated on the replica {}: {}.", record->name, work));
+  }
 
   // When this command returns, the next machine must already see that this one is down.
   Words stop = {"stop"};
@@ -161,6 +187,7 @@ void reboot_machine(std::chrono::seconds limit, bool dry_run) {
   if (!outcome.ok())
     fail("the services are stopped, but systemd-run has failed: {}. Run `reboot`", outcome.words());
   fmt::print("{} reboots in a few seconds.\n", record->name);
+  if (!last_line.empty()) fmt::print("{}\n", fmt::join(last_line, " "));
 }
 
 }  // namespace setup

@@ -1,11 +1,16 @@
 // Reboots this machine at a time when the cluster can do without it.
 #pragma once
 
-#include <chrono>
-
 namespace setup {
 
-// Fails, and reboots nothing, if a node or a member of etcd is not healthy within `limit`.
-void reboot_machine(std::chrono::seconds limit, bool dry_run);
+struct RebootOptions {
+  int wait_seconds = 600;
+  bool no_terminate = false;
+  bool terminate = false;
+};
+
+// Fails, and reboots nothing, if a node or a member of etcd is not healthy in time, or if running
+// work does not end.
+void reboot_machine(const RebootOptions& options, bool dry_run);
 
 }  // namespace setup

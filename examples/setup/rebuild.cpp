@@ -158,11 +158,16 @@ Words key_paths(const Value& document, const std::string& prefix = "") {
 }
 
 Passwords passwords_in(const Value& node) {
+  Value former;
+  for (const auto& [key, section] : own_passwords)
+    if (const auto* password = node.find_path(std::string(section) + ".former_password"))
+      former.set(key, *password);
   return {.superuser = text_at(node, "postgresql.authentication.superuser.password"),
           .replication = text_at(node, "postgresql.authentication.replication.password"),
           .router = text_at(node, "postgresql.authentication.router.password"),
           .rest = text_at(node, "restapi.authentication.password"),
-          .proxy = text_at(node, "postgresql.authentication.proxy.password")};
+          .proxy = text_at(node, "postgresql.authentication.proxy.password"),
+          .former = former};
 }
 
 Cluster cluster_of(const Value& node,

@@ -8,6 +8,7 @@
 #include "setup/etcd_files.hpp"
 #include "setup/etcd_founding.hpp"
 #include "setup/installation.hpp"
+#include "setup/machine_checks.hpp"
 #include "setup/node_file.hpp"
 #include "setup/recovered_node.hpp"
 #include "setup/recovery_progress.hpp"
@@ -67,6 +68,7 @@ class Recovery {
   void print_next_steps() const;
 
   const RecoveryOptions& options_;
+  const bool allow_old_etcd_;
   const Installation installation_;
   const Bundle& bundle_ = installation_.bundle;
   const Machine& own_ = bundle_.machine;
@@ -78,7 +80,7 @@ class Recovery {
 };
 
 Recovery::Recovery(const InstallOptions& install, const RecoveryOptions& options)
-    : options_(options), installation_(install) {
+    : options_(options), allow_old_etcd_(install.allow_old_etcd), installation_(install) {
   if (earlier_)
     progress_ = *earlier_;
   else if (own_.postgres && !options.etcd_only)
@@ -186,6 +188,8 @@ void Recovery::check() {
         "use an empty machine");
   // Once this node leads, the other machines may have joined it.
   if (is_before(Stage::data_ready) || !node_.leads()) check_others_are_down(out);
+  if (own_.etcd && is_before(Stage::store_ready) && has_etcd_data())
+    check_etcd_can_shrink(out, allow_old_etcd_);
   out.fail_if_any();
   if (!own_.postgres) return;
 

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <array>
+#include <utility>
 
 #include "config/sample.hpp"
 #include "core/base64.hpp"
@@ -64,6 +65,7 @@ std::string passwords_text(const Passwords& passwords) {
   for (const auto& [key, member] : password_keys)
     if (member != &Passwords::proxy || !passwords.proxy.empty())
       document.set(key, passwords.*member);
+  if (!passwords.former.is_null()) document.set("former", passwords.former);
   return yaml_text("The passwords of this cluster. Keep this file secret.", document);
 }
 
@@ -85,7 +87,18 @@ Passwords parse_passwords(const std::string& text, const std::string& path) {
     if ((out.*member).empty() || !std::ranges::all_of(out.*member, is_printable))
       fail("{}: {} needs a password of printable ASCII characters, in quotes", path, key);
   }
+
+  if (const auto* former = document.find("former")) out.former = *former;
+  for (const auto& [key, section] : own_passwords)
+    if (!out.former.is_null() && text_at(out.former, key).empty())
+      fail("{}: former.{} is missing. Restore the file from your copy", path, key);
   return out;
+}
+
+void begin_rotation(Passwords& passwords) {
+  for (const auto& [key, member] : password_keys)
+    if (member != &Passwords::application)
+      passwords.former.set(key, std::exchange(passwords.*member, spilo::config::random_password()));
 }
 
 // RFC 5802 defines the keys, and RFC 5803 the format.

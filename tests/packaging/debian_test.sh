@@ -49,8 +49,10 @@ source=$(cd "$(dirname "$0")/../.." && pwd)
 "$source/tests/tidy/links.py" "$files"/usr/share/doc/spilo/libspilo/manual/{,reference/}*.md || die "the installed manual is incomplete"
 ! grep -rlF -e "$source/libspilo/" -e "$source/backends/" -e "$source/cli/" -e "$source/examples/" "$files"/usr/{bin,libexec} ||
   die "these programs contain the path of the source tree"
-# The package has no maintainer scripts, so an installation neither starts nor stops a server.
-[ "$(dpkg-deb --ctrl-tarfile "$package" | tar -t | grep -cE 'inst$|rm$')" = 0 ] || die "the package has scripts"
+# An installation neither starts nor stops a server.
+scripts=$(dpkg-deb --ctrl-tarfile "$package" | tar -xO --wildcards '*inst' '*rm')
+grep -q daemon-reload <<<"$scripts" || die "the package does not reload systemd's units"
+! grep -E 'systemctl|invoke' <<<"$scripts" | grep -v daemon-reload || die "a script could restart a service"
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/lib/systemd/system/spilod@.service |
   grep >/dev/null -xF 'ExecStart=/usr/bin/spilod /etc/spilo/%i.yml' || die "the unit does not start the program of the package"
 grep -q '^ExecStart=/usr/bin/spilo-backup ' "$files/usr/lib/systemd/system/spilo-backup@.service" || die "the package lacks the unit for backups"

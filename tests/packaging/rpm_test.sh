@@ -15,7 +15,9 @@ die() { echo "rpm: $*" >&2; exit 1; }
 cd "$work"
 
 rpmlint --rpmlintrc "$top/cmake/rpm/rpmlintrc" ./*.rpm || die "rpmlint reports an error"
-[ -z "$(rpm -qp --scripts ./*.rpm)" ] || die "a package has scripts, which could restart a service"
+scripts=$(rpm -qp --scripts ./*.rpm)
+grep -q daemon-reload <<<"$scripts" || die "the package does not reload systemd's units"
+! grep systemctl <<<"$scripts" | grep -v daemon-reload || die "a script could restart a service"
 rpm -qp --requires spilo-*.rpm | grep -F 'libpq.so.5()' || die "libpq is not required"
 rpm -qp --provides spilo-*.rpm | grep -F 'bundled(yaml-cpp) = ' || die "yaml-cpp is not named"
 ! rpm -qp --requires --provides ./*.rpm | grep -E '^lib(boost|yaml|fmt|zookeeper)' ||

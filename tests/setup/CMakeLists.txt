@@ -15,6 +15,8 @@ spilo_setup_story(story three_nodes etcd_timings doctor strangers secrets renewa
 spilo_setup_story(faults three_nodes=newer patching reboot replacement doctor move growth restore secrets shrinking)
 spilo_setup_story(sessions three_nodes=newer all_drivers=20 application_failover application_follows)
 spilo_long(setup_sessions)
+spilo_setup_story(routine three_nodes=newer migration rotation audit)
+spilo_long(setup_routine)
 spilo_setup_story(recovery three_nodes=newer leader_survives all_lost)
 spilo_setup_story(survivors three_nodes standby_survives leader_survives survivor_without_etcd)
 spilo_setup_story(disasters three_nodes=newer all_lost=interrupted ghosts only_repository)

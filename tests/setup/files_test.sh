@@ -474,6 +474,31 @@ test_zones() {
   has later/bundles/n1/$node 'site: a'
 }
 
+test_rotation() {
+  local before application during
+  setup create demo "${three[@]}"
+  before=$(password replication) application=$(password application)
+  unchanged setup rotate demo --finish
+  unchanged setup rotate demo --dry-run
+
+  setup rotate demo
+  says 'spilo-setup rotate demo --finish'
+  during=$(password replication)
+  [[ $during != "$before" && $(password application) = "$application" ]]
+  has demo/bundles/n1/$node "$before"
+  has demo/bundles/n1/$node "$during"
+  has demo/bundles/app_router/etc/spilo/app_router.yml former_password
+  unchanged setup rotate demo
+
+  setup rotate demo --finish
+  lacks demo "$before"
+  lacks demo/bundles former_password
+  has demo/bundles/n1/$node "$during"
+
+  echo 'restapi: {authentication: {password: mine}}' >demo/settings.yml
+  refuses 'sets restapi.authentication.password' rotate demo
+}
+
 for name in $(compgen -A function test_); do
   echo "== $name"
   mkdir "$work/$name" && cd "$work/$name"

@@ -20,6 +20,7 @@ source "$top/tests/setup/package_steps.sh"
 source "$top/tests/setup/steps.sh"
 source "$top/tests/setup/recovery.sh"
 source "$top/tests/setup/application.sh"
+source "$top/tests/setup/routine.sh"
 shift
 
 export PATH=$bin:$PATH:/usr/sbin

@@ -66,6 +66,16 @@ struct HandoverOptions {
   std::string site = {};
 };
 
+/// How a restart or an upgrade treats running work. By default it waits for DDL and index builds.
+struct WorkOptions {
+  /// Also wait for long transactions.
+  bool no_terminate = false;
+  /// Wait for nothing.
+  bool terminate = false;
+  /// After this time, or half of the call's limit, the call fails and names the work.
+  std::chrono::seconds wait = std::chrono::minutes(10);
+};
+
 /// Options of Client::restart() and Client::schedule_restart(). The member tests the conditions when
 /// the restart is due.
 struct RestartOptions {
@@ -79,6 +89,8 @@ struct RestartOptions {
   std::function<void(const HandoverPhase&)> on_phase = {};
   /// After this time the call gives Code::ambiguous, and the restart goes on.
   TimeLimit limit = std::chrono::minutes(5);
+  /// The work that the call waits for.
+  WorkOptions work = {};
 };
 
 /// Options of Client::rolling_restart(). Pending restarts are always finished. To limit the other
@@ -100,6 +112,8 @@ struct RollingRestartOptions {
   std::function<void(const HandoverPhase&)> on_phase = {};
   /// After this time no further step begins.
   TimeLimit limit = std::chrono::hours(1);
+  /// The work that the call waits for.
+  WorkOptions work = {};
 };
 
 /// A completed rolling restart.
@@ -147,6 +161,8 @@ struct UpgradeOptions {
   std::function<void(const HandoverPhase&)> on_phase = {};
   /// After this time the call gives Code::ambiguous, and the upgrade goes on.
   TimeLimit limit = std::chrono::hours(1);
+  /// The work that the call waits for.
+  WorkOptions work = {};
 };
 
 /// A completed major upgrade.

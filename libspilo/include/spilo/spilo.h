@@ -354,7 +354,7 @@ int spilo_client_schedule_switchover(spilo_client* client,
 int spilo_client_flush_switchover(spilo_client* client, int64_t limit_ms, char** error);
 /// Like spilo_client_restart(). `options` is null, or has names and values in turn and then null. The
 /// names follow spilo::RestartOptions: `if_pending` ("0" or "1"), `if_older_than`, and
-/// `start_timeout` (seconds).
+/// `start_timeout` (seconds). `no_terminate`, `terminate` and `wait` follow spilo::WorkOptions.
 int spilo_client_restart_with(spilo_client* client,
                               const char* member,
                               const char* const* options,
@@ -377,6 +377,7 @@ int spilo_client_flush_restart(spilo_client* client,
 /// Restarts the replicas one by one, and then switches over. `options` is null, or has names and values
 /// in turn and then null. The names follow spilo::RollingRestartOptions: `if_pending` ("0" or "1"),
 /// `if_older_than`, and `member`, which can be repeated. `*restarted` has a line for each member.
+/// `no_terminate`, `terminate` and `wait` follow spilo::WorkOptions.
 int spilo_client_rolling_restart(spilo_client* client,
                                  const char* const* options,
                                  spilo_on_phase on_phase,

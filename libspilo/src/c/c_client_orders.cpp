@@ -1,6 +1,4 @@
 // The C functions of a client that give an order to a member or a site, or schedule one.
-#include <charconv>
-
 #include "client_handle.hpp"
 
 namespace spilo::c {
@@ -10,15 +8,6 @@ Client::Time date_of_ms(int64_t at_ms) {
   if (at_ms < 0 || at_ms > date_in_ms(Client::Time::max()))
     refuse("`at_ms` is out of range; give the milliseconds since 1970");
   return Client::Time(std::chrono::milliseconds(at_ms));
-}
-
-std::chrono::seconds option_in_seconds(const std::string& name, const std::string& value) {
-  unsigned seconds = 0;
-  const auto* end = value.data() + value.size();
-  const auto read = std::from_chars(value.data(), end, seconds);
-  if (read.ec != std::errc() || read.ptr != end)
-    refuse("`" + name + "` must be a whole number of seconds");
-  return std::chrono::seconds(seconds);
 }
 
 RestartOptions restart_options(const char* const* options, int64_t limit_ms) {
@@ -31,7 +20,7 @@ RestartOptions restart_options(const char* const* options, int64_t limit_ms) {
     else if (name == "start_timeout")
       out.start_timeout = option_in_seconds(name, value);
     else
-      return false;
+      return read_work_option(out.work, name, value);
     return true;
   });
   return out;

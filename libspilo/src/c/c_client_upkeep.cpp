@@ -23,7 +23,7 @@ int spilo_client_rolling_restart(spilo_client* client,
       else if (name == "if_older_than")
         read.if_older_than = value;
       else
-        return false;
+        return read_work_option(read.work, name, value);
       return true;
     });
     give_text(restarted,

@@ -1,6 +1,7 @@
 // What the C functions of a client share.
 #pragma once
 
+#include <charconv>
 #include <deque>
 #include <string>
 #include <vector>
@@ -64,6 +65,28 @@ void read_options(const char* const* options, Set set) {
 inline bool option_is_on(const std::string& name, const std::string& value) {
   if (value != "0" && value != "1") refuse("`" + name + "` must be 0 or 1");
   return value == "1";
+}
+
+inline std::chrono::seconds option_in_seconds(const std::string& name, const std::string& value) {
+  unsigned seconds = 0;
+  const auto* end = value.data() + value.size();
+  const auto read = std::from_chars(value.data(), end, seconds);
+  if (read.ec != std::errc() || read.ptr != end)
+    refuse("`" + name + "` must be a whole number of seconds");
+  return std::chrono::seconds(seconds);
+}
+
+// Returns false for the name of another option.
+inline bool read_work_option(WorkOptions& work, const std::string& name, const std::string& value) {
+  if (name == "no_terminate")
+    work.no_terminate = option_is_on(name, value);
+  else if (name == "terminate")
+    work.terminate = option_is_on(name, value);
+  else if (name == "wait")
+    work.wait = option_in_seconds(name, value);
+  else
+    return false;
+  return true;
 }
 
 inline bool accepts_loss(unsigned flags) {

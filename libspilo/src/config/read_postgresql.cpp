@@ -16,6 +16,7 @@ namespace {
 pg::Credentials read_account(const Section& section, pg::Credentials out = {}) {
   out.username = section.text("username", out.username);
   out.password = section.text("password", out.password);
+  out.former_password = section.text("former_password", out.former_password);
   out.sslmode = section.text("sslmode", out.sslmode);
   out.sslcert = absolute_path(section.text("sslcert", out.sslcert));
   out.sslkey = absolute_path(section.text("sslkey", out.sslkey));
@@ -42,6 +43,12 @@ void read_accounts(const json::Value& document, pg::PgOptions& out, Reporter& re
   out.superuser = account("superuser", "superuser");
   out.replication = account("replication", "replication");
   out.rewind = account("rewind", "pg_rewind");
+  for (const char* name : {"superuser", "rewind", "router", "proxy"})
+    if (const Section section(document, fmt::format("postgresql.authentication.{}", name));
+        !section.text("former_password").empty() && out.replication.former_password.empty())
+      report.error(section.path_of("former_password"),
+                   "needs a former_password of the account replication, whose role tells the agent "
+                   "when the passwords have changed");
   if (out.superuser.username.empty())
     report.warning(
         "postgresql.authentication.superuser.username",

@@ -87,6 +87,7 @@ RestOptions read_rest(const json::Value& document, Reporter& report) {
                  "must be the address under which the other nodes reach this one, for example "
                  "10.0.0.1:8008; a wildcard is not allowed");
   read_credentials(Section(document, "restapi.authentication"), out.username, out.password, report);
+  out.former_password = Section(document, "restapi.authentication").text("former_password");
   read_certificates(section, out, report);
   out.allowlist = section.texts("allowlist");
   const auto* allowed = section.find("allowlist");
@@ -162,6 +163,7 @@ CtlOptions read_ctl(const json::Value& document) {
   const auto& source = login.present() ? login : fallback;
   out.username = source.text("username");
   out.password = source.text("password");
+  out.former_password = source.text("former_password");
   return out;
 }
 

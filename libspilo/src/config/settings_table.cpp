@@ -12,7 +12,7 @@
 namespace spilo::config {
 namespace {
 
-constexpr Key login[] = {{"username"}, {"password"}};
+constexpr Key login[] = {{"username"}, {"password"}, {"former_password"}};
 constexpr Key limits[] = {
     {"body_bytes", Kind::integer, "1048576", "", Use::used, {}, 1024, 64 << 20},
     {"connections", Kind::integer, "256", "", Use::used, {}, 4, 65536},
@@ -24,7 +24,8 @@ constexpr Key restapi[] = {
      Kind::object,
      "",
      "`username` and `password` for requests that change something. Agents and `spiloctl` sign "
-     "with the password, and do not send it",
+     "with the password, and do not send it. `former_password` is for a "
+     "[rotation](../security.md#passwords)",
      Use::used,
      login},
     {"certfile", Kind::text, "", "certificate and key; with them the interface speaks HTTPS"},
@@ -156,6 +157,7 @@ constexpr Key backup_section[] = {
      "this node's directory for pgBackRest's configuration and locks"}};
 constexpr Key account[] = {{"username"},
                            {"password"},
+                           {"former_password"},
                            {"sslmode"},
                            {"sslcert"},
                            {"sslkey"},

@@ -98,15 +98,25 @@ Expected<std::vector<std::string>> change_config(ClientCall& call, const json::V
   control::require_room(call.cluster, after);
   control::require_valid(before, after);
   const auto refusal = control::patch_config(call.cluster, call.picture, patch);
-  if (!refusal) return control::warnings_of_change(before, after);
+  if (!refusal) {
+    auto warnings = control::warnings_of_change(before, after);
+    for (auto& one : control::overridden_changes(call.cluster, call.picture.view, before, after))
+      warnings.push_back(std::move(one));
+    return warnings;
+  }
   return front::failure_of(
       control::refusal_of(control::exit_of_refusal(call, *refusal),
                           "a member has not accepted the change: " + control::brief(*refusal),
                           *refusal));
 }
 
-Expected<UpgradeResult> change_version(ClientCall& call, int to, bool only_check) {
-  auto report = control::MajorUpgrade(call.cluster, to).run(call.picture.view, only_check);
+Expected<UpgradeResult> change_version(ClientCall& call,
+                                       int to,
+                                       bool only_check,
+                                       const WorkOptions& work = {}) {
+  control::MajorUpgrade upgrade(call.cluster, to);
+  upgrade.patience = front::patience_of(work);
+  auto report = upgrade.run(call.picture.view, only_check);
   const auto& record = report.record;
   if (report.code == control::Exit::done)
     return UpgradeResult{control::notes_of(record),
@@ -211,7 +221,7 @@ Expected<std::vector<std::string>> Client::check_upgrade(int to, TimeLimit limit
 Expected<UpgradeResult> Client::upgrade(int to, const UpgradeOptions& options) const {
   return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
     call.on_phase = options.on_phase;
-    return change_version(call, to, false);
+    return change_version(call, to, false, options.work);
   });
 }
 

@@ -7,6 +7,7 @@
 #include <type_traits>
 
 #include "client_impl.hpp"
+#include "control/members/spared_work.hpp"
 #include "failure.hpp"
 
 namespace spilo::front {
@@ -49,6 +50,12 @@ class ClientCall final : public ClientCaller {
 
 // Throws Stop if the cluster has no such member.
 const Member& require_member(const ClientCall& call, const std::string& name);
+
+inline control::Patience patience_of(const WorkOptions& work) {
+  // A much longer time would overflow in nanoseconds.
+  const auto wait = std::clamp<std::chrono::seconds>(work.wait, {}, std::chrono::years(1));
+  return control::patience_of(work.no_terminate, work.terminate, wait);
+}
 
 Failure failure_of_cancellation(bool may_have_changed);
 

@@ -28,7 +28,8 @@ Expected<void> order_restart(ClientCall& call,
   if (options.if_pending && !at) control::needs_restart(call.cluster, target, view.config_version);
 
   call.on_phase = options.on_phase;
-  return front::outcome_of(control::restart_member(call.cluster, view, plan, target));
+  control::SparedWork work(call.cluster, front::patience_of(options.work));
+  return front::outcome_of(control::restart_member(call.cluster, view, plan, target, work));
 }
 
 Expected<void> copy_member(ClientCall& call, const Member& member, const ReinitOptions& options) {

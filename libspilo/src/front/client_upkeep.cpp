@@ -12,6 +12,7 @@ Expected<RollingRestartResult> Client::rolling_restart(const RollingRestartOptio
   const auto roll = [&](front::ClientCall& call) -> Expected<RollingRestartResult> {
     control::RollingRequest request{
         options.members, options.if_pending, options.if_older_than, {options.is_outdated}};
+    request.patience = front::patience_of(options.work);
     if (options.renew)
       request.renewal.renew = [&](const std::string& member) -> control::Report {
         call.count_change();

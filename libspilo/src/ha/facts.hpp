@@ -164,6 +164,7 @@ struct OperatorRequest {
   bool from_leader = false;          // reinitialize: copy from the leader, with pg_basebackup
   std::optional<WallTime> schedule;  // restart: at this time
   Duration timeout{};
+  HoldMode hold = HoldMode::usual;  // for restart
   bool operator==(const OperatorRequest&) const = default;
 };
 

@@ -56,8 +56,13 @@ enum class HoldMode {
   usual,         // routers hold new transactions, and the stop terminates long ones
   upgrade,       // the same, for the longer outage of a major upgrade
   no_terminate,  // a long transaction ends the task with `cancelled`, and the server keeps running
+  spare_ddl,     // the same, but only for a schema change or an index build
   none,          // the stop is not planned, and must not wait
 };
+
+constexpr HoldMode hold_mode(bool no_terminate, bool spare_ddl) noexcept {
+  return no_terminate ? HoldMode::no_terminate : spare_ddl ? HoldMode::spare_ddl : HoldMode::usual;
+}
 
 // The server that a replica gets its WAL from.
 struct Upstream {

@@ -113,6 +113,7 @@ struct FailoverRequest {  // key `failover`; cleared by writing {}
   NodeName led_by;
   // For a switchover: the leader gives up instead of terminating a long transaction. libspilo only.
   bool no_terminate = false;
+  bool spare_ddl = false;  // the same, but only for DDL; libspilo only
   bool requested() const noexcept { return !leader.empty() || !candidate.empty(); }
   bool operator==(const FailoverRequest&) const = default;
 };

@@ -46,6 +46,7 @@ inline constexpr Check zone_store{"zone-store"};
 
 inline constexpr Check max_connections{"max-connections"};
 inline constexpr Check alter_system{"alter-system", Level::advice};
+inline constexpr Check overridden_setting{"overridden-setting", Level::advice};
 inline constexpr Check unknown_setting{"unknown-setting", Level::advice};
 
 inline constexpr Check distribution_service{"distribution-service"};
@@ -70,6 +71,7 @@ inline constexpr Check rest_authentication{"rest-authentication"};
 inline constexpr Check rest_tls{"rest-tls", Level::advice};
 inline constexpr Check postgres_tls{"postgres-tls", Level::advice};
 inline constexpr Check example_password{"example-password"};
+inline constexpr Check login_refused{"login-refused"};
 inline constexpr Check hba_trust{"hba-trust"};
 inline constexpr Check hba_superuser{"hba-superuser"};
 

@@ -147,6 +147,8 @@ Record parse_record(const json::Value& value) {
   out.to = static_cast<int>(number("to"));
   out.from = static_cast<int>(number("from"));
   out.only_check = value.get_bool("only_check");
+  if (value.get_bool("spare_ddl")) out.spares = Spares::ddl;
+  if (value.get_bool("no_terminate")) out.spares = Spares::all;
   out.leader = NodeName(value.get_string("leader"));
   if (const auto* members = value.find("members"); members != nullptr && members->is_object())
     for (const auto& [name, report] : *members->as_object())
@@ -174,6 +176,8 @@ json::Value shown(const Record& record) {
   if (record.phase() == Phase::none) return out;
   out.set("id", record.id).set("to", record.to).set("from", record.from);
   out.set("only_check", record.only_check).set("leader", record.leader.str());
+  if (record.spares != Spares::nothing)
+    out.set(record.spares == Spares::all ? "no_terminate" : "spare_ddl", true);
   if (!record.reason.empty()) out.set("reason", record.reason);
   auto steps = json::Value::array();
   for (const auto& step : record.steps)

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "model/cluster_view.hpp"
+#include "model/running_work.hpp"
 
 namespace spilo::upgrade {
 
@@ -67,6 +68,8 @@ struct Record {
   int to = 0;      // the major version
   int from = 0;    // 0: the leader has not reported yet
   bool only_check = false;
+  Spares spares =
+      Spares::nothing;  // the leader refuses the run if it has such work after the checks
   NodeName leader;
   std::map<NodeName, Report> members;  // all that take part, with the leader
   std::vector<Step> steps;             // the last one is the present phase

@@ -41,6 +41,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
 
   // ---- the parts of the node, and its life (node.cpp) -------------------------------------------
   Result<OpenedStore> open_store_with(const config::StoreOptions& options, Logger log);
+  void make_controller();
   bool make_parts();
   void use_peer_options();
   void know_cluster(ha::Identity& identity) const;
@@ -82,6 +83,15 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   boost::asio::awaitable<std::optional<ClusterView>> yield_to_upgrade(ClusterView view);
   boost::asio::awaitable<void> end_upgrade_calls();
 
+  // ---- logins to other members, and the rotation of passwords (member_logins.cpp) ---------------
+  void choose_passwords(pg::PgOptions& options) const;
+  rest::AccessOptions access_options() const;
+  // `before`: the replication account of the previous file. `used`: its password that applied.
+  void note_new_passwords(const pg::Credentials& before, const std::string& used);
+  boost::asio::awaitable<void> follow_rotation();
+  boost::asio::awaitable<void> watch_logins();
+  Async<void> prepare_stop(std::string reason);
+
   // ---- the REST interface and the service catalogue (interfaces.cpp) ----------------------------
   std::string certificate_warning() const;
   boost::asio::awaitable<void> watch_certificates();
@@ -113,6 +123,9 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::string other_programs;             // of the cluster's version; empty: bin_dir has them
   bool announced = false;  // from now on, only an upgrade leaves the node without a supervisor
   Signal stop_signal;
+  // Which of the file's passwords the roles have.
+  enum class Passwords { unknown, former, current } passwords = Passwords::unknown;
+  Signal file_changed{executor};
 
   // These members are in the order of their dependencies, because they are destroyed in reverse
   // order.

@@ -87,11 +87,11 @@ bool Node::Impl::open_rest() {
   control.refresh = [this](Duration age, TimePoint deadline) { return refresh(age, deadline); };
   control.reload = reload_asked;
   api = std::make_unique<rest::RestApi>(
-      clock, board, *operations, std::move(control), node::access_options(config.restapi));
+      clock, board, *operations, std::move(control), access_options());
   status_page = std::make_unique<page::StatusPage>(
       executor, clock, board, *api, *page_calls, node::peer_options(config).http);
-  examination =
-      std::make_unique<doctor::Examination>(clock, config, board, guard, postgres, *status_page);
+  examination = std::make_unique<doctor::Examination>(
+      clock, config, board, guard, postgres, [this] { return pg_options(); }, *status_page);
   offered_files.serve(
       [this] {
         const bool offers = upgrades->record().runs();

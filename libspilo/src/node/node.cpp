@@ -38,6 +38,23 @@ Result<OpenedStore> Node::Impl::open_store_with(const config::StoreOptions& opti
                         : open_store(executor, clock, request);
 }
 
+// A major upgrade replaces the controller.
+void Node::Impl::make_controller() {
+  const auto stops = postgres ? postgres->planned_stops() : PlannedStops();
+  postgres = std::make_unique<pg::PgController>(executor, clock, pg_options(), logger);
+  postgres->planned_stops() = stops;
+  postgres->before_planned_stop(
+      [this](std::string reason) { return prepare_stop(std::move(reason)); });
+  postgres->on_hold([this](std::string sentence) {
+    board.record({.wall = clock.wall_now(),
+                  .at = clock.now(),
+                  .node = config.node->identity.node,
+                  .rule = "hold",
+                  .sentence = std::move(sentence),
+                  .inputs = json::Value::object()});
+  });
+}
+
 // False if the node can't start; the log gives the reason.
 bool Node::Impl::make_parts() {
   if (::geteuid() == 0) {
@@ -61,16 +78,7 @@ bool Node::Impl::make_parts() {
   outside_credentials = std::move(opened->outside_credentials);
   registry = std::move(opened->registry);
   cluster_store = std::make_unique<ClusterStore>(*store, clock);
-  postgres = std::make_unique<pg::PgController>(executor, clock, config.node->postgresql, logger);
-  postgres->before_planned_stop(before_planned_stop);
-  postgres->on_hold([this](std::string sentence) {
-    board.record({.wall = clock.wall_now(),
-                  .at = clock.now(),
-                  .node = config.node->identity.node,
-                  .rule = "hold",
-                  .sentence = std::move(sentence),
-                  .inputs = json::Value::object()});
-  });
+  make_controller();
   if (config.guard)
     guard.emplace(executor, node::guard_options(config), logger);
   else
@@ -87,7 +95,10 @@ bool Node::Impl::make_parts() {
 }
 
 void Node::Impl::use_peer_options() {
-  const auto used = peers->reconfigure(node::peer_options(config));
+  auto options = node::peer_options(config);
+  if (passwords == Passwords::former && !config.ctl.former_password.empty())
+    options.password = config.ctl.former_password;
+  const auto used = peers->reconfigure(std::move(options));
   if (used.has_error())
     logger.error(
         "certificate for requests to other members: {}. Correct the file or its permissions, "
@@ -236,6 +247,7 @@ awaitable<int> Node::Impl::supervise(ClusterView view) {
   const auto addresses = background->start(node::keep_addresses(board, *peers, *api, clock));
   const auto certificates = background->start(watch_certificates());
   const auto failback = background->start(failback::watch(board, *cluster_store, logger));
+  const auto logins = background->start(watch_logins());
   upgrade_calls->start(node::attend_upgrades(*upgrades));
   if (guard && earlier_guard) guard->inherit(earlier_guard->duty());
   earlier_guard.reset();
@@ -243,6 +255,7 @@ awaitable<int> Node::Impl::supervise(ClusterView view) {
   background->cancel(addresses);
   background->cancel(certificates);
   background->cancel(failback);
+  background->cancel(logins);
   co_await end_upgrade_calls();
   co_return status.has_value() ? *status : 1;
 }
@@ -292,14 +305,17 @@ void Node::Impl::apply(config::Config next) {
   }
   if (watchdog && next.watchdog != config.watchdog)
     watchdog->reconfigure(node::watchdog_options(next.watchdog));
+  const auto account = config.node->postgresql.replication;
+  const auto used_password = pg_options().replication.password;
   config = std::move(next);
+  note_new_passwords(account, used_password);
   reload_store(next_store);
   // Some parts of the node do not exist before the store has answered for the first time, so
   // check each of them.
   if (postgres) postgres->reconfigure(pg_options());
   if (peers) use_peer_options();
   if (status_page) status_page->reconfigure(node::peer_options(config).http);
-  if (api) api->reload(node::access_options(config.restapi));
+  if (api) api->reload(access_options());
   if (!supervisor) return;
   config.node->identity.certificate_problem = certificate_warning();
   config.node->identity.logs_heartbeats = !config.log.deduplicate_heartbeat_logs;

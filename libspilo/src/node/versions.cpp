@@ -14,6 +14,7 @@ using boost::asio::awaitable;
 
 pg::PgOptions Node::Impl::pg_options() const {
   auto options = config.node->postgresql;
+  choose_passwords(options);
   if (other_programs.empty()) return options;
   options.bin_dir = other_programs;
   options.local_document.set("bin_dir", other_programs);  // overrides the cluster's configuration
@@ -51,12 +52,12 @@ void Node::Impl::prepare_upgrades() {
   pg::warn_of(logger, host->recover());
   upgrades = std::make_unique<node::UpgradeContext>(
       executor, *cluster_store, board, config, std::move(host), logger);
+  upgrades->check_work = [this](Spares spares) { return postgres->check_work(spares); };
 }
 
 // A controller has learned much about its data and their programs, so other data get a new one.
 void Node::Impl::use_other_data() {
-  postgres = std::make_unique<pg::PgController>(executor, clock, pg_options(), logger);
-  postgres->before_planned_stop(before_planned_stop);
+  make_controller();
   if (const auto& dynamic = upgrades->view().config) postgres->configure(*dynamic);
 }
 

@@ -7,12 +7,20 @@
 #include <memory>
 #include <optional>
 
+#include "model/running_work.hpp"
 #include "pg/base/options.hpp"
 #include "ports/postgres.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/ports/clock.hpp"
 
 namespace spilo::pg {
+
+// What the local server knows about the roles in `postgresql.authentication`.
+struct OwnRoles {
+  std::string state;  // changes with a role's password or rights, and with each reload; secret
+  std::int64_t routers = 0;    // that are connected
+  std::string other_password;  // a router's role whose password is not that of this node's file
+};
 
 // Use it from one strand only, on the executor that it was made with. The clock must outlive the
 // last handler of that executor. Destroy the controller only when none of its operations runs. The
@@ -94,6 +102,23 @@ class PgController final : public Postgres {
   boost::asio::awaitable<std::string> check_fitness(TimePoint deadline);
   // The result of the last such check. A replica repeats the check by itself.
   std::vector<std::string> lacks() const;
+
+  Async<RunningWork> running_work(TimePoint deadline);
+  // Call this before a planned stop. Fails with `cancelled` if the server has work that the stop must
+  // spare. Otherwise returns RunningWork::all.
+  Async<std::string> check_work(Spares spares);
+  PlannedStops& planned_stops() noexcept;
+
+  // `compares`: also find out OwnRoles::other_password, which takes some milliseconds.
+  Async<OwnRoles> own_roles(bool compares, TimePoint deadline);
+  // Logs in to a member's server. Fails with `denied` if that server refuses the replication
+  // connection, or the password of an ordinary one. pg_hba.conf need not admit the latter.
+  Async<void> try_login(std::string conn_url,
+                        Credentials account,
+                        bool replicates,
+                        TimePoint deadline);
+  // The text becomes a part of NodeView::configuration_problem.
+  void note_refused_logins(std::string warning);
 
  private:
   struct Impl;

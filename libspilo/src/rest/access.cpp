@@ -215,7 +215,12 @@ asio::awaitable<net::HttpResponse> AccessControl::check(const Request& request,
     const bool leader = co_await listed(request.peer(), std::move(entries));
     if (leader) co_return net::HttpResponse();
   }
-  if (by_password) co_return check_login(request, net::Login(options.user, options.password));
+  if (by_password) {
+    auto refusal = check_login(request, net::Login(options.user, options.password));
+    const bool is_wrong = refusal.status() != 0 && refusal.header(net::time_header).empty();
+    if (!is_wrong || options.former_password.empty()) co_return refusal;
+    co_return check_login(request, net::Login(options.user, options.former_password));
+  }
   if (by_list || by_certificate) co_return net::HttpResponse();
 
   // Members on one machine can run as different users.

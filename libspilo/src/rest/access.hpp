@@ -22,6 +22,7 @@ struct AccessOptions {
   std::vector<std::string> allowlist;      // addresses, networks (10.0.0.0/8), host names
   bool allowlist_include_members = false;  // also the hosts in the members' api_url
   ClientCertificates client_certificates = ClientCertificates::none;
+  std::string former_password = {};  // also admits a client; empty: none
 };
 
 // Whether the address is in 127.0.0.0/8 or is ::1.

@@ -315,13 +315,11 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
       co_return text_reply(400, fmt::format("{} must be text, not {}", key, value->type_name()));
   }
 
-  const auto* flag = document.find("no_terminate");
-  if (flag != nullptr && !flag->is_null() && !flag->is_bool())
-    co_return text_reply(
-        400, fmt::format("no_terminate must be true or false, not {}", flag->type_name()));
+  if (const auto problem = problem_of_hold(document)) co_return outcome_reply(*problem);
   const bool no_terminate = document.get_bool("no_terminate");
-  if (no_terminate && !switchover)
-    co_return text_reply(400, "no_terminate applies only to POST /switchover");
+  const bool spare_ddl = document.get_bool("spare_ddl");
+  if ((no_terminate || spare_ddl) && !switchover)
+    co_return text_reply(400, "no_terminate and spare_ddl do not apply to POST /failover");
 
   NodeName leader(document.get_string("leader"));
   std::string named = document.get_string("candidate");
@@ -345,7 +343,7 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
   Outcome outcome;
   if (switchover) {
     outcome = co_await operations_.switchover(
-        std::move(leader), std::move(candidate), std::move(scheduled_at), no_terminate);
+        std::move(leader), std::move(candidate), std::move(scheduled_at), no_terminate, spare_ddl);
   } else {
     NodeName led_by(document.get_string("led_by"));
     outcome = co_await operations_.failover(

@@ -138,16 +138,31 @@ Body read_body(const Request& request, Body::Rule rule) {
   return Body(std::move(*document));
 }
 
+std::optional<Outcome> problem_of_hold(const json::Value& document) {
+  for (const char* key : {"no_terminate", "spare_ddl"})
+    if (const auto* flag = document.find(key);
+        flag != nullptr && !flag->is_null() && !flag->is_bool())
+      return Outcome(400, fmt::format("{} must be true or false, not {}", key, flag->type_name()));
+  return std::nullopt;
+}
+
 std::optional<Outcome> read_restart(const json::Value& document,
                                     WallTime now,
                                     ha::OperatorRequest& order) {
-  static constexpr std::array<std::string_view, 5> known = {
-      "schedule", "role", "postgres_version", "timeout", "restart_pending"};
+  static constexpr std::array<std::string_view, 7> known = {"schedule",
+                                                            "role",
+                                                            "postgres_version",
+                                                            "timeout",
+                                                            "restart_pending",
+                                                            "no_terminate",
+                                                            "spare_ddl"};
   for (const auto& [key, value] : *document.as_object())
     if (std::find(known.begin(), known.end(), key) == known.end())
       return Outcome(400, fmt::format("Unknown filter for the scheduled restart: {}", key));
   auto problem = read_filters(document, order);
+  if (!problem) problem = problem_of_hold(document);
   if (problem) return problem;
+  order.hold = ha::hold_mode(document.get_bool("no_terminate"), document.get_bool("spare_ddl"));
   if (const auto* schedule = document.find("schedule");
       schedule != nullptr && !schedule->is_null()) {
     const auto* text = schedule->as_string();

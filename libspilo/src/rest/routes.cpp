@@ -77,7 +77,28 @@ constexpr std::array table = {
           anybody,
           "the [status page](../monitoring.md#status-page) and its files",
           "200, 302, 404"},
-    // A node answers these three paths in node/doctor/.
+    // A node answers the next paths in node/doctor/.
+    Route{"GET",
+          "work",
+          Action::health_check,
+          authorised,
+          "the [running work](../operating.md#running-work) that a stop would terminate (`ddl`, "
+          "`all`), and what the last planned stop has terminated",
+          "200"},
+    Route{"GET",
+          "logins",
+          Action::health_check,
+          authorised,
+          "the servers that [refuse](../security.md#refused-logins) this node's replication login "
+          "(`refused`), and the number of connected `routers`",
+          "200"},
+    Route{"GET",
+          "overrides",
+          Action::health_check,
+          authorised,
+          "the settings in which the node's `file` or `alter_system` overrides the cluster's "
+          "configuration",
+          "200"},
     Route{"GET",
           "doctor",
           Action::health_check,
@@ -122,7 +143,8 @@ constexpr std::array table = {
           Action::restart,
           authorised,
           "restarts PostgreSQL, now or later (`schedule`), under conditions (`role`, "
-          "`postgres_version`, `restart_pending`)",
+          "`postgres_version`, `restart_pending`); `no_terminate` and `spare_ddl` as for a "
+          "switchover",
           "200, 202, 400, 409, 422, 500, 503"},
     Route{"DELETE",
           "restart",
@@ -136,7 +158,8 @@ constexpr std::array table = {
           authorised,
           "hands over from `leader`, to `candidate` or to the best member of the zone `site` if "
           "given, now or later (`scheduled_at`); with "
-          "`no_terminate`, gives up instead of terminating a long transaction",
+          "`no_terminate`, gives up instead of terminating a long transaction, and with "
+          "`spare_ddl` instead of terminating DDL",
           "200, 202, 400, 412, 422, 503"},
     Route{"DELETE",
           "switchover",

@@ -137,6 +137,7 @@ struct Operations::Request {
   NodeName old_leader;  // holder of the lock at that time
   NodeName led_by;      // the leader that the operator has seen
   bool no_terminate = false;
+  bool spare_ddl = false;
   dcs::Version written;
   std::uint64_t record = 0;  // number of the board's last decision before the request
   TimePoint started{};
@@ -202,13 +203,15 @@ bool Operations::hands_over() const noexcept {
 asio::awaitable<Outcome> Operations::switchover(NodeName leader,
                                                 NodeName candidate,
                                                 std::string scheduled_at,
-                                                bool no_terminate) {
+                                                bool no_terminate,
+                                                bool spare_ddl) {
   return change_leader(Kind::switchover,
                        std::move(leader),
                        std::move(candidate),
                        std::move(scheduled_at),
                        {},
-                       no_terminate);
+                       no_terminate,
+                       spare_ddl);
 }
 
 asio::awaitable<Outcome> Operations::failover(NodeName leader,
@@ -227,11 +230,13 @@ asio::awaitable<Outcome> Operations::change_leader(Kind kind,
                                                    NodeName candidate,
                                                    std::string scheduled_at,
                                                    NodeName led_by,
-                                                   bool no_terminate) {
+                                                   bool no_terminate,
+                                                   bool spare_ddl) {
   co_await asio::this_coro::throw_if_cancelled(false);
   Request request;
   request.led_by = std::move(led_by);
   request.no_terminate = no_terminate;
+  request.spare_ddl = spare_ddl;
   request.kind = kind;
   request.leader = std::move(leader);
   request.candidate = std::move(candidate);
@@ -370,6 +375,7 @@ asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& reque
   if (request.leader.empty()) value.led_by = request.old_leader;
   value.scheduled_at = request.scheduled_at;
   value.no_terminate = request.no_terminate;
+  value.spare_ddl = request.spare_ddl;
   std::string text = codec::dump_failover(value);
   const std::optional<dcs::Version> unconditional;
   const std::optional<LeaderKey> no_fence;

@@ -79,11 +79,12 @@ class Operations {
   // 202.
   // Without it, the operation waits for the result. 200: another node holds the lock. 503: the
   // leader has refused. 503 with "status unknown": there was no result after 2*max(10, loop_wait)
-  // seconds. For `no_terminate`, see FailoverRequest.
+  // seconds. For `no_terminate` and `spare_ddl`, see FailoverRequest.
   boost::asio::awaitable<Outcome> switchover(NodeName leader,
                                              NodeName candidate,
                                              std::string scheduled_at,
-                                             bool no_terminate);
+                                             bool no_terminate,
+                                             bool spare_ddl = false);
   // Promotes `candidate`, with or without a current leader. If `leader` is given, this is a
   // switchover. `led_by` is the leader that the operator has seen. 412: that node no longer leads.
   boost::asio::awaitable<Outcome> failover(NodeName leader,
@@ -122,7 +123,8 @@ class Operations {
                                                 NodeName candidate,
                                                 std::string scheduled_at,
                                                 NodeName led_by,
-                                                bool no_terminate = false);
+                                                bool no_terminate = false,
+                                                bool spare_ddl = false);
   boost::asio::awaitable<Outcome> carry_out(Request& request);
   boost::asio::awaitable<std::optional<Outcome>> objection(Request& request);
   boost::asio::awaitable<std::optional<Outcome>> write_request(Request& request);

@@ -127,7 +127,8 @@ void call_off(Record& record, std::string reason) {
   enter(record, record.phase() == Phase::check ? Phase::refused : Phase::undone);
 }
 
-Async<Record> begin(ClusterStore& store, int to, bool only_check, TimePoint deadline) {
+Async<Record> begin(
+    ClusterStore& store, int to, bool only_check, TimePoint deadline, Spares spares) {
   if (auto problem = problem_of_target(to); !problem.empty())
     co_return Error(errc::invalid_argument, std::move(problem));
   const auto now = store.clock().wall_now();
@@ -139,6 +140,7 @@ Async<Record> begin(ClusterStore& store, int to, bool only_check, TimePoint dead
     next.id = fmt::format("{}-{}", now.time_since_epoch().count(), view.upgrade_version.count);
     next.to = to;
     next.only_check = only_check;
+    next.spares = spares;
     next.leader = view.leader->holder;
     for (const auto& member : view.members) next.members[member.name] = {};
     next.major = record.major;

@@ -16,7 +16,11 @@ std::string problem_of_target(int to);
 // Records a new run. The agents then do its work.
 //   invalid_argument   libspilo can't run this version
 //   conflict           an upgrade runs, or the cluster has obstacles(); one line for each
-Async<Record> begin(ClusterStore& store, int to, bool only_check, TimePoint deadline);
+Async<Record> begin(ClusterStore& store,
+                    int to,
+                    bool only_check,
+                    TimePoint deadline,
+                    Spares spares = Spares::nothing);
 
 // Ends the running upgrade on an operator's order, with the phase `refused` or `undone`.
 //   not_found   no upgrade runs

@@ -129,6 +129,7 @@ struct RestOptions {  // `restapi`
   std::size_t body_bytes_max = 1024 * 1024;
   std::size_t connections_max = 256;
   Duration request_timeout = std::chrono::seconds(10);
+  std::string former_password = {};  // applies while the passwords are rotated
 
   bool tls() const noexcept { return !certfile.empty(); }
   // Returns true if a password, client certificates or a list of addresses restrict the requests.
@@ -174,6 +175,7 @@ struct CtlOptions {
   TlsFiles tls;  // `insecure` means verify = false
   std::string username;
   std::string password;
+  std::string former_password = {};  // applies while the passwords are rotated
   bool operator==(const CtlOptions&) const = default;
 };
 

@@ -139,17 +139,33 @@ UpgradeReport MajorUpgrade::run(const ClusterView& before, bool only_check) {
     auto report = follow(last);
     if (only_check || report.record.phase() != Phase::checked) return report;
   }
-  return begin_and_follow(last.id, only_check);
+  const auto* leader = before.member(NodeName(holder(before)));
+  if (only_check || leader == nullptr) return begin_and_follow(last.id, only_check);
+  return begin_after_work(*leader, last.id);
+}
+
+UpgradeReport MajorUpgrade::begin_after_work(const Member& leader, std::string last_id) {
+  SparedWork work(cluster_, patience);
+  Record record;
+  auto report = work.around(leader, [&]() -> Report {
+    spares_ = work.for_agent();
+    auto run = begin_and_follow(last_id, false);
+    record = run.record;
+    last_id = record.id;
+    return run;
+  });
+  if (const auto last = work.terminated(); !last.empty()) report.text += "\n" + last;
+  return {std::move(report), std::move(record)};
 }
 
 // A write with a lost answer requires the old version of the key. So at most one of the attempts
 // records a run.
 UpgradeReport MajorUpgrade::begin_and_follow(const std::string& last_id, bool only_check) {
-  const TimePoint patience = std::min(until_, caller_.in(to_record_an_upgrade));
+  const TimePoint last_attempt = std::min(until_, caller_.in(to_record_an_upgrade));
   bool in_doubt = false;
   for (;;) {
     const auto begun = caller_.wait(
-        upgrade::begin(cluster_.store(), to_, only_check, caller_.in(to_read_a_cluster)));
+        upgrade::begin(cluster_.store(), to_, only_check, caller_.in(to_read_a_cluster), spares_));
     if (begun.has_value()) return follow(*begun);
     const Error error = begun.error();
     in_doubt = in_doubt || !is_certain(error);
@@ -161,7 +177,7 @@ UpgradeReport MajorUpgrade::begin_and_follow(const std::string& last_id, bool on
     }
     if (error.is(errc::conflict))
       return {{Exit::refused, "Upgrade refused: " + with_indented_lines(error.detail())}};
-    if (!is_final_refusal(error) && caller_.clock().now() + 1s < patience) {
+    if (!is_final_refusal(error) && caller_.clock().now() + 1s < last_attempt) {
       caller_.run_until([] { return false; }, caller_.in(1s));
       continue;
     }

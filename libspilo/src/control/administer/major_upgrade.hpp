@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "control/base/cluster.hpp"
+#include "control/members/spared_work.hpp"
 #include "model/upgrade.hpp"
 
 namespace spilo::control {
@@ -32,7 +32,10 @@ class MajorUpgrade {
   // `before` is a recent view.
   UpgradeReport run(const ClusterView& before, bool only_check);
 
+  Patience patience;  // with the work on the leader
+
  private:
+  UpgradeReport begin_after_work(const Member& leader, std::string last_id);
   UpgradeReport begin_and_follow(const std::string& last_id, bool only_check);
   UpgradeReport follow(upgrade::Record record);
   Result<ClusterView> await_store(TimePoint until);
@@ -44,6 +47,7 @@ class MajorUpgrade {
   int to_;
   Duration limit_;
   TimePoint until_{};
+  Spares spares_ = Spares::nothing;
   std::size_t steps_told_ = 0;  // of the run that follow() watches
   std::set<std::string> findings_told_;
 };

@@ -1,11 +1,14 @@
 #include "control/administer/patch_config.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <vector>
 
+#include "control/base/member_word.hpp"
 #include "model/keys.hpp"
+#include "model/settings_by_path.hpp"
 #include "runtime/operations.hpp"
 
 namespace spilo::control {
@@ -114,6 +117,36 @@ std::vector<std::string> warnings_of_change(const json::Value& before, const jso
     out.emplace_back(
         "this change promotes the standby cluster. If the other site still has a primary, "
         "both sites will accept writes.");
+  return out;
+}
+
+std::vector<std::string> overridden_changes(Cluster& cluster,
+                                            const ClusterView& view,
+                                            const json::Value& before,
+                                            const json::Value& after) {
+  auto changed = settings_by_path(after.find("postgresql"));
+  for (const auto& [path, value] : settings_by_path(before.find("postgresql")))
+    if (const auto now = changed.find(path); now != changed.end() && now->second == value)
+      changed.erase(now);
+  if (changed.empty()) return {};
+
+  const auto answers = ask_current_agents(cluster, view.members, "/overrides", 3s);
+  std::vector<std::string> out;
+  for (const auto& [place, cure] :
+       {std::pair("file",
+                  "the node's file sets it. Change it there; with spilo-setup, in settings.yml"),
+        std::pair("alter_system", "ALTER SYSTEM has set it. Run ALTER SYSTEM RESET there")})
+    for (const auto& setting : changed) {
+      std::vector<std::string> names;
+      for (const auto& [name, answer] : answers)
+        if (const auto* list = answer.find(place);
+            list != nullptr && list->is_array() &&
+            std::ranges::count(*list->as_array(), json::Value(setting.first)) > 0)
+          names.push_back(name.str());
+      if (!names.empty())
+        out.push_back(fmt::format(
+            "{} has no effect on {}: {}.", setting.first, fmt::join(names, ", "), cure));
+    }
   return out;
 }
 

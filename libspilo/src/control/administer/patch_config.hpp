@@ -28,4 +28,10 @@ std::optional<Answer> patch_config(Cluster& cluster,
                                    const Picture& picture,
                                    const json::Value& patch);
 
+// A sentence for each changed setting that a member's file or ALTER SYSTEM overrides.
+std::vector<std::string> overridden_changes(Cluster& cluster,
+                                            const ClusterView& view,
+                                            const json::Value& before,
+                                            const json::Value& after);
+
 }  // namespace spilo::control

@@ -79,6 +79,8 @@ Cluster::Cluster(Caller& caller, const Settings& settings, const std::string& sc
       scope_(scope.empty() ? settings.store.scope.str() : scope),
       settings_scope_(settings.store.scope.str()),
       login_(settings.user, settings.password) {
+  if (!settings.former_password.empty())
+    former_login_ = net::Login(settings.user, settings.former_password);
   net::HttpClientOptions options;
   options.tls = settings.tls;
   http_ = std::make_unique<net::HttpClient>(caller.io().get_executor(), caller.clock(), options);
@@ -218,7 +220,8 @@ Async<Answer> Cluster::call(std::string api_url,
   if (url.has_error()) co_return url.error();
   const bool changes = method != "GET";
   const bool logs_in = changes || path == "/doctor" || path == "/fitness" || path == "/sessions" ||
-                       path == "/config";
+                       path == "/config" || path == "/work" || path == "/logins" ||
+                       path == "/overrides";
   const auto known = proofs_.find(api_url);
   net::Proof proof = known == proofs_.end() ? net::Proof::signature : known->second;
   bool withholds_password = false;
@@ -253,13 +256,12 @@ Async<Answer> Cluster::call(std::string api_url,
 
   if (caller_.is_cancelled()) co_return Error(errc::cancelled);
   if (changes) caller_.count_change();
-  Result<net::HttpResponse> response = co_await net::request_as(std::move(login),
-                                                                proof,
-                                                                *http_,
-                                                                caller_.clock().wall_now(),
-                                                                std::move(*url),
-                                                                std::move(request),
-                                                                deadline);
+  Result<net::HttpResponse> response = co_await net::request_as(
+      login, proof, *http_, caller_.clock().wall_now(), *url, request, deadline);
+  // During a rotation, the member may not have its new file yet.
+  if (response.has_value() && response->status() == 401 && logs_in && !former_login_.empty())
+    response = co_await net::request_as(
+        former_login_, proof, *http_, caller_.clock().wall_now(), *url, request, deadline);
   if (response.has_error()) {
     if (changes && is_certain(response.error())) caller_.uncount_change();
     co_return response.error();

@@ -88,6 +88,7 @@ class Cluster {
   std::string node_url_;
   bool node_is_verified_ = false;  // TLS shows that the answers come from `node_url_`
   net::Login login_;
+  net::Login former_login_;
   std::map<std::string, net::Proof> proofs_;  // by api_url, as last read from the store
   std::unique_ptr<dcs::Store> owned_;
   std::unique_ptr<ClusterStore> store_;

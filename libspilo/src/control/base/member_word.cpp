@@ -40,6 +40,22 @@ std::vector<Result<Answer>> ask_all(Cluster& cluster,
   return out;
 }
 
+std::map<NodeName, json::Value> ask_current_agents(Cluster& cluster,
+                                                   std::vector<Member> members,
+                                                   const std::string& path,
+                                                   Duration limit) {
+  // Only a member's key tells its kind. Other agents take the path for a health check.
+  if (cluster.has_store())
+    std::erase_if(members, [](const Member& member) { return !member.sets_defaults; });
+  const auto answers = ask_all(cluster, members, path, limit);
+
+  std::map<NodeName, json::Value> out;
+  for (std::size_t i = 0; i < members.size(); ++i)
+    if (auto body = status_in(answers[i]); body.is_object() && body.find("state") == nullptr)
+      out[members[i].name] = std::move(body);
+  return out;
+}
+
 json::Value status_in(const Result<Answer>& answer) {
   auto status = json::parse(answer.has_value() ? answer->body : std::string());
   return status.has_value() && status->is_object() ? std::move(*status) : json::Value();

@@ -13,6 +13,12 @@ std::vector<Result<Answer>> ask_all(Cluster& cluster,
                                     const std::vector<Member>& members,
                                     const std::string& path,
                                     Duration limit);
+// The same for a path that only libspilo 0.5 and later knows. Returns the JSON object of each member
+// that has answered, by its name.
+std::map<NodeName, json::Value> ask_current_agents(Cluster& cluster,
+                                                   std::vector<Member> members,
+                                                   const std::string& path,
+                                                   Duration limit);
 // The JSON object in an answer. Null if there is none.
 json::Value status_in(const Result<Answer>& answer);
 

@@ -67,6 +67,7 @@ Settings read_settings(const Sources& sources, const config::Environment& variab
   const auto& ctl = loaded.config->ctl;
   out.user = ctl.username;
   out.password = ctl.password;
+  out.former_password = ctl.former_password;
   out.tls.ca_file = ctl.tls.ca_file;
   out.tls.cert_file = ctl.tls.cert_file;
   out.tls.key_file = ctl.tls.key_file;

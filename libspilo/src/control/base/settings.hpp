@@ -17,6 +17,7 @@ struct Settings {
   net::TlsOptions tls;
   std::string node_url;      // read the cluster through this node, not from the store; empty: none
   std::string own_node_url;  // the node that the file describes; empty: none
+  std::string former_password = {};  // is tried after `password`; empty: none
 };
 
 struct Sources {

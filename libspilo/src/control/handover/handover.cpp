@@ -8,6 +8,7 @@
 #include "control/base/member_word.hpp"
 #include "control/handover/late_request.hpp"
 #include "control/inspect/phase_watch.hpp"
+#include "control/members/next_logins.hpp"
 #include "model/codec.hpp"
 #include "model/keys.hpp"
 
@@ -17,12 +18,14 @@ namespace {
 using namespace std::chrono_literals;
 
 std::string body_of(const HandoverRequest& request) {
-  const auto& [switchover, leader, candidate, at, limit, no_wait, no_terminate] = request;
+  const auto& [switchover, leader, candidate, at, limit, no_wait, no_terminate, spare_ddl] =
+      request;
   json::Value out = json::Value::object();
   if (!candidate.empty()) out.set("candidate", candidate);
   if (!leader.empty()) out.set(switchover ? "leader" : "led_by", leader);
   if (at) out.set("scheduled_at", codec::dump_wall_time(*at));
   if (no_terminate) out.set("no_terminate", true);
+  if (spare_ddl) out.set("spare_ddl", true);
   return json::dump(out, json::Style::spaced);
 }
 
@@ -275,6 +278,7 @@ class Handover {
     wanted.candidate = NodeName(request_.candidate);
     wanted.scheduled_at = request_.at;
     wanted.no_terminate = request_.no_terminate;
+    wanted.spare_ddl = request_.spare_ddl;
     const auto written = caller_.wait(cluster_.store().write(keys::failover,
                                                              codec::dump_failover(wanted),
                                                              now.view.failover.version,
@@ -351,6 +355,10 @@ HandoverReport hand_over(Cluster& cluster, const Picture& before, const Handover
   auto& caller = cluster.caller();
   const TimePoint start = caller.clock().now();
   if (request.no_terminate) require_hold(cluster, before.view, request.leader);
+  if (request.switchover && !request.at)
+    if (const auto lost = logins_lost_by_switchover(cluster, before.view, request.candidate);
+        !lost.empty())
+      return {{Exit::refused, fmt::format("Switchover refused: {}.", lost)}};
   Handover handover(cluster, request, before);
   HandoverReport outcome = handover.confirm(handover.run());
   if (outcome.code == Exit::unknown && !caller.compat() && !request.at && cluster.has_store()) {

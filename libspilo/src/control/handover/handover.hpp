@@ -16,6 +16,7 @@ struct HandoverRequest {
   Duration limit{};           // zero: it depends on the cluster's loop_wait
   bool no_wait = false;       // return as soon as the cluster has the request
   bool no_terminate = false;  // see FailoverRequest
+  bool spare_ddl = false;     // the same
 
   std::string action() const { return switchover ? "switchover" : "failover"; }
   std::string Action() const { return switchover ? "Switchover" : "Failover"; }

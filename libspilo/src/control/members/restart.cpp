@@ -6,6 +6,7 @@
 
 #include "control/base/member_request.hpp"
 #include "control/inspect/phase_watch.hpp"
+#include "control/members/next_logins.hpp"
 #include "model/codec.hpp"
 
 namespace spilo::control {
@@ -31,10 +32,13 @@ std::optional<Result<Answer>> post_restart(Cluster& cluster,
                                            const Member& member,
                                            PhaseWatch* watch) {
   auto& caller = cluster.caller();
+  auto body = plan.body;
+  if (plan.spares != Spares::nothing)
+    body.set(plan.spares == Spares::all ? "no_terminate" : "spare_ddl", true);
   auto pending = caller.start(cluster.call(member.api_url,
                                            "POST",
                                            "/restart",
-                                           json::dump(plan.body, json::Style::spaced),
+                                           json::dump(body, json::Style::spaced),
                                            caller.in(time_to_restart(caller, view, plan)),
                                            member.name));
   while (!pending->done()) {
@@ -135,6 +139,10 @@ Report restart_member(Cluster& cluster,
     const auto deleted = ask_member(cluster, member, "DELETE", "/restart", {}, 10s);
     if (deleted.has_error()) return unanswered("flush", member, deleted.error());
   }
+  if (!plan.scheduled && !caller.compat())
+    if (const auto lost = logins_lost_by_restart(cluster, view, member); !lost.empty())
+      return {Exit::refused, fmt::format("{} was not restarted: {}.", member.name.str(), lost)};
+
   PhaseWatch watch(cluster, {member}, PhaseWatch::Shows::everything);
   const bool follows = !caller.compat() && !plan.scheduled && !plan.no_wait;
   if (follows) watch.begin();
@@ -158,6 +166,20 @@ Report restart_member(Cluster& cluster,
                           member.name.str());
   if (follows) text += fmt::format("\nIt took {:.3f} s.", in_seconds(caller.clock().now() - start));
   return {Exit::done, std::move(text)};
+}
+
+Report restart_member(Cluster& cluster,
+                      const ClusterView& view,
+                      RestartPlan plan,
+                      const Member& member,
+                      SparedWork& work) {
+  const auto restart = [&] {
+    plan.spares = work.for_agent();
+    return restart_member(cluster, view, plan, member);
+  };
+  if (!plan.scheduled) return work.around(member, restart);
+  work.schedule(member);
+  return restart();
 }
 
 bool needs_restart(Cluster& cluster, const Member& member, dcs::Version config) {

@@ -1,7 +1,7 @@
 // Restarts the PostgreSQL server of a member.
 #pragma once
 
-#include "control/base/cluster.hpp"
+#include "control/members/spared_work.hpp"
 
 namespace spilo::control {
 
@@ -10,6 +10,7 @@ struct RestartPlan {
   bool scheduled = false;
   bool replaces_schedule = false;  // first delete a restart that the member has scheduled
   bool no_wait = false;
+  Spares spares = Spares::nothing;  // the agent calls the restart off for such work
 };
 
 // Makes `plan` one for the time `at`. Throws Stop if the cluster is paused.
@@ -23,6 +24,12 @@ Report restart_member(Cluster& cluster,
                       const ClusterView& view,
                       const RestartPlan& plan,
                       const Member& member);
+// The same, but first waits for the member's running work, unless the restart is scheduled.
+Report restart_member(Cluster& cluster,
+                      const ClusterView& view,
+                      RestartPlan plan,
+                      const Member& member,
+                      SparedWork& work);
 
 // True if the member needs a restart. The member knows this only after it has loaded the new
 // configuration. So wait up to 5 s until it has done so.

@@ -56,8 +56,9 @@ class RollingRestart {
         continue;
       }
 
-      if (auto report = carry_out(step); report.code != Exit::done)
-        return stopped(std::move(report));
+      auto report = spare_work_in(step);
+      if (!report) continue;
+      if (report->code != Exit::done) return stopped(std::move(*report));
       progress_.note(step, now_);
       // note_start() misses a member that was down from the beginning.
       if (!first_start_.contains(step.member) && !has_restarted(step.member))
@@ -182,21 +183,39 @@ class RollingRestart {
     return !lost.empty();
   }
 
-  Report carry_out(const Step& step) try {
+  // Returns nothing if the step was put off. The cluster may have changed during the wait.
+  std::optional<Report> spare_work_in(const Step& step) try {
+    const bool switches = step.kind == Kind::switch_over;
+    const auto* member = picture_.view.member(NodeName(switches ? now_.leader : step.member));
+    if (member == nullptr) return carry_out(step);
+    if (work_.await(*member)) return std::nullopt;
+
+    auto report = carry_out(step);
+    if (work_.must_repeat(*member, report)) return std::nullopt;
+    return report;
+  } catch (const Stop& stop) {
+    return Report{stop.code(), stop.message() + stop.advice(), {}, stop.cause()};
+  }
+
+  Report carry_out(const Step& step) {
     const bool switches = step.kind == Kind::switch_over;
     tell(step.member, switches ? "switching over" : "restarting", step.reason);
     if (switches)
-      return hand_over(cluster_, picture_, {.leader = now_.leader, .candidate = step.member});
+      return hand_over(cluster_,
+                       picture_,
+                       {.leader = now_.leader,
+                        .candidate = step.member,
+                        .no_terminate = work_.for_agent() == Spares::all,
+                        .spare_ddl = work_.for_agent() == Spares::ddl});
     if (step.kind == Kind::renew && request_.renewal.renew)
       return request_.renewal.renew(step.member);
 
     RestartPlan plan;
+    plan.spares = work_.for_agent();
     // A failover may have promoted the member since it was observed. Then the member refuses.
     if (step.member != now_.leader) plan.body.set("role", "replica");
     return restart_member(
         cluster_, picture_.view, plan, *picture_.view.member(NodeName(step.member)));
-  } catch (const Stop& stop) {
-    return {stop.code(), stop.message() + stop.advice(), {}, stop.cause()};
   }
 
   void tell(const std::string& member, const char* phase, const std::string& sentence) {
@@ -218,12 +237,17 @@ class RollingRestart {
     return out;
   }
 
+  RollingReport conclusion(Report report) const {
+    if (const auto last = work_.terminated(); !last.empty()) report.text += "\n" + last;
+    return {std::move(report), restarted_, now_.leader};
+  }
+
   RollingReport stopped(Report report) const {
     if (has_begun_ && report.code != Exit::unknown) report.code = Exit::failed;
     report.text = "The rolling restart has stopped: " + report.text;
     if (!restarted_.empty())
       report.text += fmt::format("\nRestarted so far: {}.", fmt::join(restarted_, ", "));
-    return {std::move(report), restarted_, now_.leader};
+    return conclusion(std::move(report));
   }
 
   RollingReport completed() const {
@@ -237,7 +261,7 @@ class RollingRestart {
             "\n{} can lower its parameter only after its recovery_min_apply_delay. Repeat this "
             "command then.",
             server.name);
-    return {std::move(report), restarted_, now_.leader};
+    return conclusion(std::move(report));
   }
 
   Caller& caller_;
@@ -245,6 +269,7 @@ class RollingRestart {
   const RollingRequest& request_;
   const int older_than_;
   Picture picture_;
+  SparedWork work_{cluster_, request_.patience};
   rolling::Observation now_;
   rolling::Progress progress_;
   Lsn mark_{};                                   // the leader's position after the last step

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "control/base/cluster.hpp"
+#include "control/members/spared_work.hpp"
 
 namespace spilo::control {
 
@@ -24,6 +24,7 @@ struct RollingRequest {
   bool only_pending = false;
   std::string older_than = {};  // a version such as "17.6"
   Renewal renewal = {};
+  Patience patience = {};
 };
 
 struct RollingReport : Report {

@@ -170,7 +170,7 @@ bool restart(Plan& plan) {
     plan.start(Task{.kind = TaskKind::restart,
                     .timeout = start_patience(plan, request),
                     .reason = "an operator asked",
-                    .hold = HoldMode::usual});
+                    .hold = request.hold});
     return plan.say("restarting PostgreSQL on an operator's request");
   }
   auto& scheduled = plan.memory.scheduled_restart;
@@ -204,7 +204,7 @@ bool restart(Plan& plan) {
   plan.start(Task{.kind = TaskKind::restart,
                   .timeout = start_patience(plan, due),
                   .reason = "it was scheduled",
-                  .hold = HoldMode::usual});
+                  .hold = due.hold});
   return plan.say("restarting PostgreSQL as scheduled");
 }
 

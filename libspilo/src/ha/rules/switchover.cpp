@@ -176,8 +176,7 @@ bool switchover(Plan& plan) {
     return plan.say("switchover: waiting for the candidate: {}", why);
   }
   if (waits_for_promise(plan, *candidates.best) || waits_for_store(plan, name)) return true;
-  hand_over(
-      plan, request.candidate, request.no_terminate ? HoldMode::no_terminate : HoldMode::usual);
+  hand_over(plan, request.candidate, hold_mode(request.no_terminate, request.spare_ddl));
   return plan.say("{}: demoting myself, {} can lead",
                   request.leader.empty() ? "manual failover" : "switchover",
                   next_leader(plan, *candidates.best));

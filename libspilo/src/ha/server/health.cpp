@@ -151,7 +151,9 @@ void forget_last_task(Update& u) {
 
 void forget_called_off_stop(Update& u) {
   const auto& last = u.f.last_task;
-  if (!last || last->task.hold != HoldMode::no_terminate || u.mem.handover) return;
+  if (!last || last->task.kind != TaskKind::stop || u.mem.handover) return;
+  const auto hold = last->task.hold;
+  if (hold == HoldMode::none || hold == HoldMode::upgrade || last->task.upstream.remote) return;
   const bool cancelled = last->failure && last->failure->is(errc::cancelled);
   if (cancelled && u.f.node_current() && u.f.node->accepts_writes()) forget_last_task(u);
 }

@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <atomic>
-
 #include "config/node_options.hpp"
 #include "doctor/checks.hpp"
 #include "model/fitness.hpp"
@@ -19,12 +17,6 @@ namespace spilo::doctor {
 using namespace std::chrono_literals;
 using boost::asio::awaitable;
 
-struct Examination::FromDisks {
-  MachineFacts machine;
-  std::optional<pg::ConnectParams> login;
-  std::atomic<bool> complete = false;
-};
-
 awaitable<net::HttpResponse> Examination::handle(rest::Request request) {
   const rest::Target target(request.target());
   if (request.method() == "GET" && target.first_segment() == "doctor") return answer();
@@ -32,6 +24,10 @@ awaitable<net::HttpResponse> Examination::handle(rest::Request request) {
     return answer_about_sessions();
   if (request.method() == "GET" && target.first_segment() == "fitness")
     return answer_about_fitness();
+  if (request.method() == "GET" && target.first_segment() == "work") return answer_about_work();
+  if (request.method() == "GET" && target.first_segment() == "logins") return answer_about_logins();
+  if (request.method() == "GET" && target.first_segment() == "overrides")
+    return answer_about_overrides();
   return api_.handle(std::move(request));
 }
 
@@ -39,7 +35,7 @@ Async<std::shared_ptr<Examination::FromDisks>> Examination::read_disks() {
   const auto executor = co_await boost::asio::this_coro::executor;
   auto out = std::make_shared<FromDisks>();
   const int guard = guard_ ? guard_->pid() : 0;
-  const auto read = [out, guard, options = file_.node->postgresql, counted = threads_] {
+  const auto read = [out, guard, options = options_(), counted = threads_] {
     out->machine = survey_machine(options.data_dir, guard);
     out->login = pg::survey_login(options);
     out->complete = true;
@@ -88,6 +84,8 @@ awaitable<net::HttpResponse> Examination::answer() {
   else
     out.skip(check::server, server.error().text(), "Run `spiloctl why`.");
   if (server.has_value()) co_await check_fitness(&out);
+  co_await check_logins(&out);
+  check_overrides(out);
 
   auto document = json::Value::object();
   document.set("findings", findings_json(out.all));

@@ -7,6 +7,7 @@
 
 #include "context.hpp"
 #include "pg/base/warn_of.hpp"
+#include "runtime/is_cancelled.hpp"
 
 namespace spilo::node {
 
@@ -122,7 +123,14 @@ class Attendance {
   }
 
   awaitable<void> conclude(upgrade::Record record) {
-    return context_.amend(std::move(record), conclude_checks);
+    if (!record.only_check && record.spares != Spares::nothing && context_.check_work) {
+      const auto work = co_await context_.check_work(record.spares);
+      const bool cancelled = co_await is_cancelled();
+      if (cancelled) co_return;
+      if (work.has_error()) co_return co_await context_.call_off(record, work.error().detail());
+    }
+    const upgrade::Change change = conclude_checks;
+    co_await context_.amend(std::move(record), change);
   }
 
   awaitable<void> open(upgrade::Record record) {

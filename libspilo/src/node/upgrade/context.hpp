@@ -68,6 +68,7 @@ class UpgradeContext {
   const config::Config& config;
   const std::unique_ptr<UpgradeHost> host;
   Logger logger;
+  std::function<Async<std::string>(Spares)> check_work;  // as in PgController; may be empty
 
  private:
   upgrade::Record record_;

@@ -28,6 +28,8 @@ struct Credentials {
   std::string gssencmode;
   std::string channel_binding;
   std::string sslnegotiation;
+  // The role may still have this password instead: see node/member_logins.cpp.
+  std::string former_password = {};
   bool operator==(const Credentials&) const = default;
 };
 

@@ -107,6 +107,9 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     if (!task_running && contact->answered)
       fitness.look_after(view, contact->file, pending.loaded_at());
     logins.report(view);
+    if (!refused_logins.empty() && !view.configuration_problem.empty())
+      view.configuration_problem += "; ";
+    view.configuration_problem += refused_logins;
   }
   observer.complete(view, *contact);
 

@@ -49,6 +49,7 @@ void PgController::Impl::remove_replaced_data(const NodeView& view, bool stream_
 // The upkeep that needs an answer of the server.
 void PgController::Impl::look_after_answering_server(const NodeView& view, pid_t server) {
   const bool accepted = observer.stream_accepted(view);
+  answered_at = view.observed_at;
   if (view.streaming && !task_running) copy.note_stream(view.last_lsn());
   for (const auto& slot : view.logical_slots) slots.note(slot);
   unneeded_wal.note(view);

@@ -197,6 +197,7 @@ Async<void> Hold::drain(PostmasterFile postmaster) {
     if (holder_ && holder_->usable()) {
       const auto stuck = co_await stuck_sessions();
       const auto sessions = stuck.has_value() ? *stuck : std::string();
+      closed_sessions_ = sessions;
       if (!sessions.empty() && spares)
         obstacle +=
             fmt::format("{}the routers can't move {}", obstacle.empty() ? "" : "; ", sessions);

@@ -39,6 +39,8 @@ class Hold {
   Async<void> prepare(std::optional<PostmasterFile> postmaster);
   // Begins the hold, and waits until no router has an open transaction.
   Async<void> drain(PostmasterFile postmaster);
+  // After drain(): the sessions that the routers will close. Empty: none.
+  const std::string& closed_sessions() const noexcept { return closed_sessions_; }
 
  private:
   Async<void> await_long_transactions(bool waits);
@@ -59,6 +61,7 @@ class Hold {
   const ha::HoldMode mode_;
   const bool primary_;
   std::unique_ptr<Connection> holder_;  // the session that has the lock HOLD
+  std::string closed_sessions_;
 };
 
 }  // namespace spilo::pg

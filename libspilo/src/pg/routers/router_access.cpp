@@ -245,7 +245,9 @@ Async<void> RouterAccess::provide_role(const RouterRole* kind, Credentials accou
     changes = router_objects(*kind, account.username, !role->empty(), rewind, stamp);
   const std::string secret(role->text(0, 0));
   const bool has_password = !account.password.empty();
-  if (has_password ? !is_scram_secret_of(secret, account.password) : !secret.empty())
+  const bool may_stay =
+      !account.former_password.empty() && is_scram_secret_of(secret, account.former_password);
+  if (!may_stay && (has_password ? !is_scram_secret_of(secret, account.password) : !secret.empty()))
     changes += fmt::format("SET password_encryption = 'scram-sha-256'; ALTER ROLE {} PASSWORD {}",
                            sql_identifier(account.username),
                            has_password ? sql_literal(account.password) : "NULL");

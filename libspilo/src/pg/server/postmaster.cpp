@@ -152,6 +152,17 @@ ServerProcess checkpointer_of(pid_t postmaster) {
   return process_of(postmaster, "checkpointer");
 }
 
+bool has_clients(pid_t postmaster) {
+  return std::ranges::any_of(children_of(postmaster), [](pid_t child) {
+    const auto title = read_file(fmt::format("/proc/{}/cmdline", child));
+    if (title.has_error()) return false;
+    const auto text = std::string(title->c_str()) + " ";
+    for (const char* kind : {"startup", "checkpointer", "background writer", "logger", "io worker"})
+      if (text.find(fmt::format(": {} ", kind)) != text.npos) return false;
+    return true;
+  });
+}
+
 bool has_streaming_receiver(pid_t postmaster) {
   return process_of(postmaster, "walreceiver streaming").pid != 0;
 }

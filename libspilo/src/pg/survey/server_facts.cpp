@@ -34,6 +34,8 @@ SELECT json_build_object(
      LEFT JOIN pg_settings s ON lower(s.name) = lower(a.name)
      WHERE a.sourcefile LIKE '%/postgresql.auto.conf' AND a.name !~* '^recovery_target' AND
            c.sourcefile = current_setting('config_file')) r),
+  'altered', (SELECT json_agg(r) FROM (
+     SELECT DISTINCT name FROM pg_file_settings WHERE sourcefile LIKE '%/postgresql.auto.conf') r),
   'archives', current_setting('archive_mode') <> 'off' AND
               (current_setting('archive_command') !~ '^\s*(|:|cd \.|exit 0|(/usr)?(/bin/)?true)\s*$' OR
                current_setting('archive_library', true) <> ''),
@@ -89,6 +91,7 @@ ServerFacts server_facts_in(const json::Value& answer) {
 
   for (const auto& row : rows("conflicts"))
     out.conflicts.push_back({row.get_string("name"), row.get_bool("agent_wins")});
+  for (const auto& row : rows("altered")) out.altered.push_back(row.get_string("name"));
   for (const auto& row : rows("commits"))
     out.commit_settings.push_back(
         {row.get_string("value"), row.get_string("role"), row.get_string("database")});

@@ -55,6 +55,7 @@ struct ServerFacts {
   std::int64_t connection_limit = 0;  // without the reserved ones
   // output_plugin_libraries. No value: this version admits every plugin.
   std::optional<std::vector<std::string>> admitted_plugins;
+  std::vector<std::string> altered = {};  // the parameters that ALTER SYSTEM has set
 };
 
 // Reads the data directory, so it may wait for the disk. Empty: no server runs.

@@ -1,0 +1,50 @@
+// Lets the planned stops of a command wait for running work, and finds out what they have terminated.
+#pragma once
+
+#include <functional>
+#include <map>
+
+#include "control/base/cluster.hpp"
+#include "model/running_work.hpp"
+
+namespace spilo::control {
+
+struct Patience {
+  Spares spares = Spares::ddl;
+  Duration wait = std::chrono::minutes(10);  // for each member
+};
+
+// Throws Stop if both flags are set.
+Patience patience_of(bool no_terminate, bool terminate, Duration wait);
+
+class SparedWork {
+ public:
+  SparedWork(Cluster& cluster, Patience patience) : cluster_(cluster), patience_(patience) {}
+
+  // Call this before a stop. Waits until the member has no work to spare, and returns true if it had
+  // some. Throws Stop if the time is over.
+  bool await(const Member& member);
+  // Like await(), for a stop at a later time.
+  void schedule(const Member& member);
+  // What the agent must check once more at its stop, because work can begin until then.
+  Spares for_agent() const noexcept { return before_ ? patience_.spares : Spares::nothing; }
+  // Call this after the stop. Returns true if the agent has called the stop off for new work, and
+  // time is left for another attempt.
+  bool must_repeat(const Member& member, const Report& outcome);
+  // Makes these calls around `stop`. Its report tells of a time that is over.
+  Report around(const Member& member, const std::function<Report()>& stop);
+
+  // The last line of a command. Empty: no stop has terminated anything.
+  std::string terminated() const;
+  // The member's present work. Empty if its agent does not tell.
+  RunningWork look(const Member& member);
+
+ private:
+  Cluster& cluster_;
+  Patience patience_;
+  std::map<NodeName, TimePoint> until_;
+  std::optional<PlannedStops> before_;  // empty: the member's agent does not tell
+  std::vector<std::string> terminated_;
+};
+
+}  // namespace spilo::control

@@ -1,0 +1,145 @@
+# Routine work: it spares running work, and notices logins and settings that would not work.
+
+last_line_has() { tail -n 1 <<<"$CTL" | grep -- "$1"; }
+merge_into() { "$here/../manual/merge_yaml.py" "$WORK/$1.yml" <<<"$2" && node_kill "$1" HUP; }
+in_background() { # in_background NAME STATEMENT: on OLD
+  "$PG_BIN/psql" -X "$(conninfo "$OLD") application_name=$1" -c "$2" >"$WORK/$1.out" 2>&1 &
+  disown $!
+  need "$1 runs" soon gives 1 sql "$OLD" \
+    "select count(*) from pg_stat_activity where application_name = '$1' and wait_event = 'PgSleep'"
+}
+
+# The index is complete when the sequence `gate` has advanced.
+begin_migration() {
+  need "a table" sql "$OLD" "drop table if exists items; drop sequence if exists gate;
+    create table items as select 1 n; create sequence gate;
+    create or replace function gated(int) returns int immutable language plpgsql as 'begin
+      while not (select is_called from public.gate) loop perform pg_sleep(0.05); end loop;
+      return 1; end'"
+  in_background migration "create index concurrently items_n on items (gated(n))"
+}
+
+scenario_running_work() {
+  shared_cluster
+  local server command
+  server=$(postmaster "$OLD")
+  begin_migration
+  check "a restart gives up" ctl_says 3 restart demo "$OLD" --force --wait 1
+  check "it names the index build" last_line_has 'application "migration", CREATE INDEX CONCURRENTLY'
+  http POST "${REST_PORT[$OLD]}" /restart '{"spare_ddl": true}'
+  check "the agent itself refuses a restart ($HTTP_BODY)" grep -q migration <<<"$HTTP_BODY"
+  http POST "${REST_PORT[$OLD]}" /switchover "{\"leader\": \"$OLD\", \"spare_ddl\": true}"
+  check "and a switchover ($HTTP_BODY)" test "$HTTP_STATUS" = 503
+  check "the server has not stopped" test "$(postmaster "$OLD")" = "$server"
+
+  ctl restart --rolling --force >"$WORK/rolling.out" 2>&1 &
+  command=$!
+  need "a rolling restart waits" soon grep -q 'waiting .*migration' "$WORK/rolling.out"
+  sql "$OLD" "select nextval('gate')" >/dev/null
+  check "it goes on after the migration" wait $command
+  CTL=$(<"$WORK/rolling.out")
+  check "it has terminated nothing" last_line_has '^Success'
+  shared_cluster
+  check "the index is valid" gives t sql "$OLD" \
+    "select indisvalid from pg_index where indexrelid = 'items_n'::regclass"
+
+  in_background locker "do 'begin execute ''alter table items add m int''; perform pg_sleep(600); end'"
+  need "it is long" soon gives t sql "$OLD" \
+    "select xact_start < now() - interval '2 s' from pg_stat_activity where application_name = 'locker'"
+  check "DDL inside a function counts" ctl_says 3 restart demo "$OLD" --force --wait 0
+  check "--terminate does not wait" ctl_says 0 restart demo "$OLD" --force --terminate
+  check "the last line says so" last_line_has "^Terminated on $OLD: .*locker"
+
+  shared_cluster
+  in_background report "select pg_sleep(600)"
+  need "it is long" soon gives t sql "$OLD" \
+    "select xact_start < now() - interval '2 s' from pg_stat_activity where application_name = 'report'"
+  check "--no-terminate spares it" ctl_says 3 restart demo "$OLD" --force --no-terminate --wait 0
+  check "a switchover does not" ctl_says 0 switchover --force
+  check "the last line says so" last_line_has "^Terminated on $OLD: .*report"
+  settle
+  judge
+  lost_none
+}
+
+has_refusal_metric() { http GET "${REST_PORT[$1]}" /metrics && grep -q "^spilo_configuration_refused.* $2" <<<"$HTTP_BODY"; }
+doctor_finds() { ctl doctor -f tsv | grep >/dev/null "^$1"; }
+
+scenario_refused_logins() {
+  shared_cluster
+  replicas
+  local server
+  server=$(postmaster "$OLD")
+  need "the role changes" sql "$OLD" "alter role replicator password 'other'"
+  check "doctor finds it" soon doctor_finds login-refused
+  check "a switchover is refused" ctl_says 3 switchover --force
+  check "with the cause" ctl_named 'could not follow .*password authentication failed'
+  check "a restart, too" ctl_says 3 restart demo "$REPLICA" --force
+  http POST "${REST_PORT[$OLD]}" /switchover "{\"leader\": \"$OLD\"}"
+  check "the agent itself refuses ($HTTP_BODY)" test "$HTTP_STATUS" = 503
+  check "the server has not stopped" test "$(postmaster "$OLD")" = "$server"
+  check "a metric shows it" soon has_refusal_metric "$REPLICA" 1
+  need "the role changes back" sql "$OLD" "alter role replicator password '$REPLICATION_PASSWORD'"
+
+  merge_into "$REPLICA" "postgresql: {pg_hba: [host all all all scram-sha-256]}"
+  need "the candidate admits no standby" soon gives 1 sql "$REPLICA" "select count(*) from pg_hba_file_rules"
+  need "it has loaded that" soon doctor_finds "login-refused.*follow $REPLICA.*pg_hba"
+  check "it may not take over" ctl_says 3 switchover --force --candidate "$REPLICA"
+  merge_into "$REPLICA" "postgresql: {pg_hba: ['host all,replication all all scram-sha-256']}"
+  check "the metric recovers" soon has_refusal_metric "$REPLICA" 0
+  settle
+  judge
+  lost_none
+}
+
+# A replica misses the change of the role, and a switchover comes before and after it.
+scenario_rotation() {
+  shared_cluster
+  local node mark
+  for node in "${NODES[@]}"; do
+    merge_into "$node" "postgresql: {authentication: {
+      replication: {password: new-seKret-2, former_password: $REPLICATION_PASSWORD}}}"
+    [ "$node" != "${NODES[0]}" ] || need "with one new file" ctl_says 0 switchover --force
+  done
+  shared_cluster
+  replicas
+  stop_agent "$REPLICA"
+  mark=$(log_mark "$OLD")
+  need "the role changes" sql "$OLD" "alter role replicator password 'new-seKret-2'"
+  check "the leader notices" soon logged_since "$OLD" "$mark" 'have the new passwords'
+  node_start "$REPLICA"
+  settle
+  need "with the new password" ctl_says 0 switchover --force --candidate "$REPLICA"
+  settle
+  judge
+  lost_none
+}
+
+scenario_overrides() {
+  shared_cluster
+  need "ALTER SYSTEM" sql "$OLD" "alter system set work_mem = '5MB'"
+  check "a change" ctl_says 0 edit-config --force -q -p shared_buffers=24MB -p work_mem=6MB -p jit=off
+  check "it names the files" ctl_named 'shared_buffers has no effect on n1, n2, n3: the node.s file'
+  check "it names ALTER SYSTEM" ctl_named "work_mem has no effect on $OLD: ALTER SYSTEM"
+  check "and nothing else" gives 2 grep -c 'no effect' <<<"$CTL"
+  check "doctor finds it" soon doctor_finds 'overridden-setting.*shared_buffers'
+}
+
+# The postmaster gets the signal of the stop before the replay of its recovery has begun.
+scenario_stop_after_crash() {
+  shared_cluster
+  local server mark
+  server=$(postmaster "$OLD") mark=$(log_mark "$OLD")
+  # The recovery first reads this file, and waits until it is opened for writing.
+  as_user mkfifo "$WORK/$OLD/data/backup_label"
+  kill -KILL "$(sql "$OLD" "select pid from pg_stat_activity where backend_type = 'walwriter'")"
+  need "the recovery waits" soon pgrep -P "$server" -f startup
+  rm "$WORK/$OLD/data/backup_label"
+  stop_agent "$OLD"
+  check "the agent has not waited" logged_since "$OLD" "$mark" 'during its recovery from a crash'
+  need "another node leads" soon new_leader "$OLD"
+  node_start "$OLD"
+  settle
+  judge
+  lost_none
+}
