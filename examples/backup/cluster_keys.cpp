@@ -8,6 +8,7 @@
 
 #include "common/library/control.hpp"
 #include "common/system/process.hpp"
+#include "control/base/silent_caller.hpp"
 
 namespace appliance {
 namespace {

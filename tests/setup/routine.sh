@@ -68,8 +68,24 @@ step_rotation() {
   stop_clients
 }
 
+has_no_proxy() {
+  [ "$(as_postgres "$1" psql -XAtc "SELECT count(*) FROM pg_stat_activity
+    WHERE usename = 'spilo_proxy' AND state_change > now() - interval '3 s'")" = 0 ]
+}
+check_unreachable_candidate() {
+  local n rule
+  n=$(a_standby)
+  rule=(OUTPUT -d "10.0.0.$n" -p tcp --dport 5432 -j DROP)
+  at_application iptables -A "${rule[@]}"
+  soon has_no_proxy "$n"
+  ! ctl switchover --force --candidate "${name_of[n]}" >refusal 2>&1 || die "a router has lost the leader"
+  grep 'routers can log in' refusal
+  at_application iptables -D "${rule[@]}"
+}
+
 step_migration() {
   [ -n "${local_connection:-}" ] || new_application
+  check_unreachable_candidate
   start_clients psql pgbench reader
   ctl edit-config --force -q -p shared_buffers=64MB 2>&1 | grep 'shared_buffers has no effect'
   unnoticed during_migration ctl restart --rolling --force demo

@@ -149,7 +149,7 @@ struct PgController::Impl {
   // primary.
   boost::asio::awaitable<void> leave_silent_readers(bool writes, bool starts_again);
   bool only_read_from();
-  bool ignores_stop(const PostmasterFile& file) const;
+  bool ignores_stop(const PostmasterFile& file, TimePoint stopped_at) const;
   Async<bool> has_received(Lsn position, TimePoint deadline);
   Async<void> reach_readers(std::vector<SlotCopy> copies);
   Async<void> stop_in_order(ha::Task task);

@@ -63,7 +63,8 @@ scenario_running_work() {
 }
 
 has_refusal_metric() { http GET "${REST_PORT[$1]}" /metrics && grep -q "^spilo_configuration_refused.* $2" <<<"$HTTP_BODY"; }
-doctor_finds() { ctl doctor -f tsv | grep >/dev/null "^$1"; }
+doctor_finds() { grep -q "^$1" <(ctl doctor -f tsv); }
+history_names() { grep -q "$1" <(ctl history -f tsv | tail -n 1); }
 
 scenario_refused_logins() {
   shared_cluster
@@ -80,6 +81,7 @@ scenario_refused_logins() {
   check "the server has not stopped" test "$(postmaster "$OLD")" = "$server"
   check "a metric shows it" soon has_refusal_metric "$REPLICA" 1
   need "the role changes back" sql "$OLD" "alter role replicator password '$REPLICATION_PASSWORD'"
+  settle
 
   merge_into "$REPLICA" "postgresql: {pg_hba: [host all all all scram-sha-256]}"
   need "the candidate admits no standby" soon gives 1 sql "$REPLICA" "select count(*) from pg_hba_file_rules"
@@ -130,16 +132,34 @@ scenario_stop_after_crash() {
   shared_cluster
   local server mark
   server=$(postmaster "$OLD") mark=$(log_mark "$OLD")
+  set_config '{"primary_start_timeout": 300}' primary_start_timeout
+  node_kill "$OLD" STOP
   # The recovery first reads this file, and waits until it is opened for writing.
   as_user mkfifo "$WORK/$OLD/data/backup_label"
   kill -KILL "$(sql "$OLD" "select pid from pg_stat_activity where backend_type = 'walwriter'")"
   need "the recovery waits" soon pgrep -P "$server" -f startup
   rm "$WORK/$OLD/data/backup_label"
-  stop_agent "$OLD"
+  node_kill "$OLD" TERM
+  node_kill "$OLD" CONT
+  need "the agent ends" node_gone "$OLD"
   check "the agent has not waited" logged_since "$OLD" "$mark" 'during its recovery from a crash'
   need "another node leads" soon new_leader "$OLD"
   node_start "$OLD"
   settle
   judge
   lost_none
+}
+
+# No standby gets the first new timeline, so the next leader leaves the old one at the same place.
+scenario_history_of_two_failovers() {
+  shared_cluster
+  replicas
+  need "strict mode" ctl_says 0 edit-config --force -s synchronous_mode=quorum -s synchronous_mode_strict=true
+  settle
+  need "the role changes" sql "$OLD" "alter role replicator password 'other'"
+  need "a failover checks nothing" ctl_says 0 failover --force --candidate "$OTHER"
+  need "a leader without standbys hands over" soon new_leader "$OTHER"
+  check "the history names the last leader" soon history_names "$LEADER"
+  need "the role changes back" sql "$LEADER" \
+    "set synchronous_commit = local; alter role replicator password '$REPLICATION_PASSWORD'"
 }

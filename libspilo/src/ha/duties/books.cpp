@@ -18,9 +18,14 @@ void keep_history(Plan& plan) {
   // This cluster has never had a promotion, so a stored history is from another cluster.
   if (plan.node->timeline == TimelineId{1} && known && !known->empty()) return store({});
   if (plan.node->timeline <= TimelineId{1} || lines.empty()) return;
-  if (known && !known->empty() && known->back().timeline == lines.back().timeline &&
-      known->back().switch_lsn == lines.back().switch_lsn)
-    return;
+  const bool is_known = known && !known->empty() &&
+                        known->back().timeline == lines.back().timeline &&
+                        known->back().switch_lsn == lines.back().switch_lsn;
+  // If no standby got the last leader's WAL, this node has left the old timeline at the same place.
+  const auto* promotion = plan.last_task(TaskKind::promote);
+  const bool replaces = is_known && promotion != nullptr && !promotion->failure &&
+                        !plan.leads_standby && known->back().new_leader != plan.id.node.str();
+  if (is_known && !replaces) return;
   auto next = lines;
   for (auto& line : next) {
     for (const auto& old : known ? *known : std::vector<HistoryLine>{}) {
@@ -30,7 +35,8 @@ void keep_history(Plan& plan) {
     }
   }
   if (!plan.leads_standby) next.back().new_leader = plan.id.node.str();
-  if (next.back().timestamp.empty()) next.back().timestamp = codec::dump_wall_time(plan.f.wall);
+  if (next.back().timestamp.empty() || replaces)
+    next.back().timestamp = codec::dump_wall_time(plan.f.wall);
   const auto most = static_cast<std::size_t>(std::max(plan.config.max_timelines_history, 0));
   if (most > 0 && next.size() > most)
     next.erase(next.begin(), next.end() - static_cast<std::ptrdiff_t>(most));

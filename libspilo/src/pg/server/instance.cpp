@@ -331,6 +331,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   say(fast ? "stopping PostgreSQL" : "stopping PostgreSQL at once");
   postmaster.note_stop();
   postmaster.signal(file->pid, fast ? SIGINT : SIGQUIT);
+  const auto stopped_at = clock.now();
   background.changed();  // the server accepts no clients any more
   // The time limit for the stop begins here, because the server still served clients during the
   // checkpoint.
@@ -347,7 +348,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
 
     // Look twice, because a checkpointer that works can also sleep for a moment.
-    if (std::exchange(ignored, ignores_stop(*file)) && ignored) {
+    if (std::exchange(ignored, ignores_stop(*file, stopped_at)) && ignored) {
       log.warning("killing PostgreSQL: it does not shut down during its recovery from a crash");
       break;
     }
@@ -392,12 +393,12 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
 // After the crash of a backend, the postmaster starts a new checkpointer and a startup process. If a
 // fast shutdown arrives before the replay has begun, the postmaster waits for the end of that
 // checkpointer, but never tells it to end. `file` is from before the signal.
-bool PgController::Impl::ignores_stop(const PostmasterFile& file) const {
+bool PgController::Impl::ignores_stop(const PostmasterFile& file, TimePoint stopped_at) const {
   if (file.status != "ready" && file.status != "standby") return false;
   const auto checkpointer = checkpointer_of(file.pid).pid;
   // The start of a process is known to a hundredth of a second.
   if (checkpointer == 0 || start_of(checkpointer) + 20ms < answered_at) return false;
-  if (process_state(checkpointer) != 'S' || has_clients(file.pid)) return false;
+  if (process_state(checkpointer) != 'S' || has_clients(file.pid, stopped_at)) return false;
 
   const auto control = read_control_file(options.data_dir);
   return control.has_value() && !control->clean() && control->state != "shutting down";

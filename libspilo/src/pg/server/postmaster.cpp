@@ -152,8 +152,9 @@ ServerProcess checkpointer_of(pid_t postmaster) {
   return process_of(postmaster, "checkpointer");
 }
 
-bool has_clients(pid_t postmaster) {
-  return std::ranges::any_of(children_of(postmaster), [](pid_t child) {
+bool has_clients(pid_t postmaster, TimePoint stopped_at) {
+  return std::ranges::any_of(children_of(postmaster), [stopped_at](pid_t child) {
+    if (start_of(child) >= stopped_at) return false;
     const auto title = read_file(fmt::format("/proc/{}/cmdline", child));
     if (title.has_error()) return false;
     const auto text = std::string(title->c_str()) + " ";

@@ -55,8 +55,9 @@ ServerProcess startup_process_of(pid_t postmaster);  // it replays WAL
 ServerProcess wal_receiver_of(pid_t postmaster);
 ServerProcess archiver_of(pid_t postmaster);
 ServerProcess checkpointer_of(pid_t postmaster);
-// False if the server has only the processes with which it begins a recovery.
-bool has_clients(pid_t postmaster);
+// False if the server has only the processes with which it begins a recovery. Those that were started
+// after `stopped_at` do not count: they only refuse a connection.
+bool has_clients(pid_t postmaster, TimePoint stopped_at);
 // Whether the server has a process that receives WAL. False if update_process_title is off.
 bool has_streaming_receiver(pid_t postmaster);
 
