@@ -11,6 +11,7 @@
 #include "datadir/cluster_memory.hpp"
 #include "impl.hpp"
 #include "model/codec.hpp"
+#include "survey/own_roles.hpp"
 #include "upgrade/versions.hpp"
 
 namespace spilo::pg {
@@ -340,6 +341,43 @@ Async<NodeView> PgController::observe(TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
   co_return co_await self->observe(deadline);
 }
+Async<RunningWork> PgController::running_work(TimePoint deadline) {
+  const auto self = impl_;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  co_return co_await self->work_check.running_work(deadline);
+}
+
+Async<std::string> PgController::check_work(Spares spares) {
+  const auto self = impl_;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  co_return co_await self->work_check.check(spares);
+}
+
+PlannedStops& PgController::planned_stops() noexcept {
+  return impl_->work_check.stops;
+}
+
+void PgController::note_refused_logins(std::string warning) {
+  if (warning == impl_->refused_logins) return;
+  impl_->refused_logins = std::move(warning);
+  impl_->background.changed();
+}
+
+Async<OwnRoles> PgController::own_roles(bool compares, TimePoint deadline) {
+  const auto self = impl_;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  co_return co_await ask_own_roles(self->session, self->options, compares, deadline);
+}
+
+Async<void> PgController::try_login(std::string conn_url,
+                                    Credentials account,
+                                    bool replicates,
+                                    TimePoint deadline) {
+  const auto self = impl_;
+  co_return co_await try_login_to(
+      self->others, self->clock, conn_url, account, replicates, deadline);
+}
+
 asio::awaitable<std::string> PgController::check_fitness(TimePoint deadline) {
   const auto self = impl_;
   co_await asio::this_coro::throw_if_cancelled(false);

@@ -49,6 +49,7 @@
 #include "server/local_session.hpp"
 #include "server/login_check.hpp"
 #include "server/postmaster.hpp"
+#include "server/running_work.hpp"
 #include "server/server_log.hpp"
 #include "server/silent_readers.hpp"
 #include "server/sync_commits.hpp"
@@ -149,18 +150,10 @@ struct PgController::Impl {
   // primary.
   boost::asio::awaitable<void> leave_silent_readers(bool writes, bool starts_again);
   bool only_read_from();
-  bool ignores_stop(const PostmasterFile& file, TimePoint stopped_at) const;
   Async<bool> has_received(Lsn position, TimePoint deadline);
   Async<void> reach_readers(std::vector<SlotCopy> copies);
   Async<void> stop_in_order(ha::Task task);
   Async<void> restart(ha::Task task);
-
-  // ---- server/running_work.cpp ----
-  Async<RunningWork> running_work(TimePoint deadline);
-  Async<std::string> check_work(Spares spares);
-  // The last step before the signal of a stop. After an error the server must keep running.
-  Async<void> drain_clients(Hold* hold, ha::HoldMode mode, PostmasterFile file);
-  PlannedStops planned_stops;
 
   // ---- site/demotion.cpp ----
   Async<void> stop(ha::Task task);
@@ -452,6 +445,7 @@ struct PgController::Impl {
   TimePoint may_write_until = TimePoint::max();
   std::function<Async<void>(std::string reason)> before_planned_stop;  // may be empty
   Hold::Server for_holds{options, dynamic, may_write_until, session, clock, log, {}};
+  WorkCheck work_check{for_holds, postmaster};
 
   std::string refused_logins;   // see PgController::note_refused_logins()
   TimePoint answered_at{};      // when the last observation with an answer of the server began

@@ -195,7 +195,8 @@ void add_cluster(Page& page, const PublicStatus& status, Instant at) {
       fmt::to_string(
           status.node ? std::ranges::count_if(status.node->logical_slots, &LogicalSlot::lost) : 0));
   page.gauge("spilo_configuration_refused",
-             "1 if PostgreSQL refuses a part of its configuration, or if a server refuses a login of this agent.",
+             "1 if PostgreSQL refuses a part of its configuration, or if a server refuses a login "
+             "of this agent.",
              status.node && !status.node->configuration_problem.empty());
   page.gauge("spilo_sync_problem",
              "1 if this leader lacks a synchronous standby, or one does not confirm commits.",

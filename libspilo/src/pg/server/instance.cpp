@@ -325,7 +325,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   if (fast) co_await leave_silent_readers(writes, starts_again);
 
   Hold hold(for_holds, hold_mode, writes);
-  const auto drained = co_await drain_clients(&hold, hold_mode, *file);
+  const auto drained = co_await work_check.drain(&hold, hold_mode, *file);
   if (drained.has_error()) co_return drained.error();
 
   say(fast ? "stopping PostgreSQL" : "stopping PostgreSQL at once");
@@ -348,7 +348,8 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
 
     // Look twice, because a checkpointer that works can also sleep for a moment.
-    if (std::exchange(ignored, ignores_stop(*file, stopped_at)) && ignored) {
+    if (std::exchange(ignored, postmaster.ignores_stop(*file, answered_at, stopped_at)) &&
+        ignored) {
       log.warning("killing PostgreSQL: it does not shut down during its recovery from a crash");
       break;
     }
@@ -390,20 +391,6 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   co_return Result<void>{};
 }
 
-// After the crash of a backend, the postmaster starts a new checkpointer and a startup process. If a
-// fast shutdown arrives before the replay has begun, the postmaster waits for the end of that
-// checkpointer, but never tells it to end. `file` is from before the signal.
-bool PgController::Impl::ignores_stop(const PostmasterFile& file, TimePoint stopped_at) const {
-  if (file.status != "ready" && file.status != "standby") return false;
-  const auto checkpointer = checkpointer_of(file.pid).pid;
-  // The start of a process is known to a hundredth of a second.
-  if (checkpointer == 0 || start_of(checkpointer) + 20ms < answered_at) return false;
-  if (process_state(checkpointer) != 'S' || has_clients(file.pid, stopped_at)) return false;
-
-  const auto control = read_control_file(options.data_dir);
-  return control.has_value() && !control->clean() && control->state != "shutting down";
-}
-
 // True if the server has written its shutdown checkpoint, and now only waits for archive_command or
 // for a replica that still receives WAL.
 bool PgController::Impl::only_read_from() {
@@ -414,7 +401,7 @@ bool PgController::Impl::only_read_from() {
 Async<void> PgController::Impl::stop_in_order(ha::Task task) {
   Hold hold(for_holds, task.hold, !postmaster.is_standby());
   const auto awaited = co_await hold.prepare(postmaster.live());
-  if (awaited.has_error() && task.hold == ha::HoldMode::no_terminate) ++planned_stops.called_off;
+  if (awaited.has_error() && task.hold == ha::HoldMode::no_terminate) ++work_check.stops.called_off;
   if (awaited.has_error()) co_return awaited.error();
 
   // A stop that fences has no checkpoint, and the rule `lease-expiring` cancels a stop that has one.
@@ -505,7 +492,7 @@ Async<void> PgController::Impl::restart(ha::Task task) {
 
   Hold hold(for_holds, task.hold, !standby);
   const auto awaited = co_await hold.prepare(postmaster.live());
-  if (awaited.has_error() && task.hold == ha::HoldMode::no_terminate) ++planned_stops.called_off;
+  if (awaited.has_error() && task.hold == ha::HoldMode::no_terminate) ++work_check.stops.called_off;
   if (awaited.has_error()) co_return awaited.error();
 
   // The operator's time limit applies only to the start. The stop has its usual limit: the server

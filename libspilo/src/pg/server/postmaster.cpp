@@ -123,6 +123,20 @@ bool may_be_server_process(pid_t pid) {
 
 namespace {
 
+// False if the server has only the processes with which it begins a recovery. Those that were started
+// after `stopped_at` do not count: they only refuse a connection.
+bool has_clients(pid_t postmaster, TimePoint stopped_at) {
+  return std::ranges::any_of(children_of(postmaster), [stopped_at](pid_t child) {
+    if (start_of(child) >= stopped_at) return false;
+    const auto title = read_file(fmt::format("/proc/{}/cmdline", child));
+    if (title.has_error()) return false;
+    const auto text = std::string(title->c_str()) + " ";
+    for (const char* kind : {"startup", "checkpointer", "background writer", "logger", "io worker"})
+      if (text.find(fmt::format(": {} ", kind)) != text.npos) return false;
+    return true;
+  });
+}
+
 ServerProcess process_of(pid_t postmaster, std::string_view kind) {
   const auto name = fmt::format(": {} ", kind);
   for (const auto pid : children_of(postmaster)) {
@@ -152,18 +166,6 @@ ServerProcess checkpointer_of(pid_t postmaster) {
   return process_of(postmaster, "checkpointer");
 }
 
-bool has_clients(pid_t postmaster, TimePoint stopped_at) {
-  return std::ranges::any_of(children_of(postmaster), [stopped_at](pid_t child) {
-    if (start_of(child) >= stopped_at) return false;
-    const auto title = read_file(fmt::format("/proc/{}/cmdline", child));
-    if (title.has_error()) return false;
-    const auto text = std::string(title->c_str()) + " ";
-    for (const char* kind : {"startup", "checkpointer", "background writer", "logger", "io worker"})
-      if (text.find(fmt::format(": {} ", kind)) != text.npos) return false;
-    return true;
-  });
-}
-
 bool has_streaming_receiver(pid_t postmaster) {
   return process_of(postmaster, "walreceiver streaming").pid != 0;
 }
@@ -181,6 +183,20 @@ bool Postmaster::is_standby() const {
   return control.has_error() || control->state != "in production" ||
          guard::directory_id(directory.c_str(), id) != 0 ||
          !guard::is_server_process(file->pid, id);
+}
+
+bool Postmaster::ignores_stop(const PostmasterFile& file,
+                              TimePoint answered_at,
+                              TimePoint stopped_at) const {
+  if (file.status != "ready" && file.status != "standby") return false;
+  const auto checkpointer = checkpointer_of(file.pid).pid;
+  if (checkpointer == 0 || process_state(checkpointer) != 'S') return false;
+  // The start of a process is known to a hundredth of a second.
+  if (start_of(checkpointer) < answered_at - std::chrono::milliseconds(20)) return false;
+  if (has_clients(file.pid, stopped_at)) return false;
+
+  const auto control = read_control_file(places_.data_dir());
+  return control.has_value() && !control->clean() && control->state != "shutting down";
 }
 
 bool Postmaster::runs_as_standby() const {

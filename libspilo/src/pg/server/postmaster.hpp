@@ -55,9 +55,6 @@ ServerProcess startup_process_of(pid_t postmaster);  // it replays WAL
 ServerProcess wal_receiver_of(pid_t postmaster);
 ServerProcess archiver_of(pid_t postmaster);
 ServerProcess checkpointer_of(pid_t postmaster);
-// False if the server has only the processes with which it begins a recovery. Those that were started
-// after `stopped_at` do not count: they only refuse a connection.
-bool has_clients(pid_t postmaster, TimePoint stopped_at);
 // Whether the server has a process that receives WAL. False if update_process_title is off.
 bool has_streaming_receiver(pid_t postmaster);
 
@@ -104,6 +101,11 @@ class Postmaster {
   // True if the agent has told the postmaster to shut down.
   bool stopping() const noexcept { return stopping_; }
   void note_stop() noexcept { stopping_ = true; }
+  // After the crash of a backend, the postmaster starts a new checkpointer and a startup process. If a
+  // fast shutdown arrives before the replay has begun, the postmaster waits for the end of that
+  // checkpointer, but never tells it to end. `file` is from before the signal. `answered_at`: when
+  // the server last answered.
+  bool ignores_stop(const PostmasterFile& file, TimePoint answered_at, TimePoint stopped_at) const;
 
   Result<pid_t> start(const Command& command, int output);
   // Returns the process in postmaster.pid if it may be the server, but the system hides it from this

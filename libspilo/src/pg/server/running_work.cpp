@@ -1,8 +1,8 @@
-// Finds the work that a planned stop would terminate, and calls the stop off for its sake.
+#include "server/running_work.hpp"
+
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "impl.hpp"
 #include "routers/router_database.hpp"
 
 namespace spilo::pg {
@@ -49,13 +49,13 @@ Spares spares_of(ha::HoldMode mode) {
 
 }  // namespace
 
-Async<RunningWork> PgController::Impl::running_work(TimePoint deadline) {
-  const auto of_cluster = drain_timeout.in(dynamic.document.find("postgresql"));
-  const auto age =
-      drain_timeout.in(&options.local_document).value_or(of_cluster.value_or(drain_timeout.usual));
+Async<RunningWork> WorkCheck::running_work(TimePoint deadline) {
+  const auto of_cluster = drain_timeout.in(server_.dynamic.document.find("postgresql"));
+  const auto age = drain_timeout.in(&server_.options.local_document)
+                       .value_or(of_cluster.value_or(drain_timeout.usual));
   auto sql = "SET LOCAL jit = off;" +
              fmt::format(running_work_sql, router_database, is_own_session, age / 1ms);
-  const auto rows = co_await session.ask(std::move(sql), deadline);
+  const auto rows = co_await server_.session.ask(std::move(sql), deadline);
   if (rows.has_error()) co_return rows.error();
 
   std::vector<std::string_view> ddl;
@@ -71,11 +71,12 @@ Async<RunningWork> PgController::Impl::running_work(TimePoint deadline) {
 }
 
 // A server that does not answer is stopped: a restart is its cure.
-Async<std::string> PgController::Impl::check_work(Spares spares) {
-  auto deadline =
-      clock.now() + (spares == Spares::nothing ? Duration(500ms) : options.answer_limit);
-  if (!postmaster.is_standby()) deadline = std::min<TimePoint>(deadline, may_write_until - 500ms);
-  if (deadline <= clock.now()) co_return std::string();
+Async<std::string> WorkCheck::check(Spares spares) {
+  auto deadline = server_.clock.now() +
+                  (spares == Spares::nothing ? Duration(500ms) : server_.options.answer_limit);
+  if (!postmaster_.is_standby())
+    deadline = std::min<TimePoint>(deadline, server_.may_write_until - 500ms);
+  if (deadline <= server_.clock.now()) co_return std::string();
 
   const auto work = co_await running_work(deadline);
   const bool cancelled = co_await is_cancelled();
@@ -84,44 +85,28 @@ Async<std::string> PgController::Impl::check_work(Spares spares) {
   const auto spared = work->spared_by(spares);
   if (spared.empty()) co_return work->all;
 
-  ++planned_stops.called_off;
+  ++stops.called_off;
   co_return Error(errc::cancelled, "the stop would terminate " + spared);
 }
 
 // Work can begin during the checkpoint. The first check spares the clients a needless hold.
-Async<void> PgController::Impl::drain_clients(Hold* hold, ha::HoldMode mode, PostmasterFile file) {
+Async<void> WorkCheck::drain(Hold* hold, ha::HoldMode mode, PostmasterFile file) {
   const auto spares = spares_of(mode);
   if (spares == Spares::ddl) {
-    const auto before = co_await check_work(spares);
+    const auto before = co_await check(spares);
     if (before.has_error()) co_return before.error();
   }
 
   const auto drained = co_await hold->drain(std::move(file));
-  if (drained.has_error() && spares == Spares::all) ++planned_stops.called_off;
+  if (drained.has_error() && spares == Spares::all) ++stops.called_off;
   if (drained.has_error() || mode == ha::HoldMode::none) co_return drained;
 
-  const auto work = co_await check_work(spares);
+  const auto work = co_await check(spares);
   if (work.has_error()) co_return work.error();
   const auto& sessions = hold->closed_sessions();
-  ++planned_stops.done;
-  planned_stops.terminated = *work + (work->empty() || sessions.empty() ? "" : "; ") + sessions;
+  ++stops.done;
+  stops.terminated = *work + (work->empty() || sessions.empty() ? "" : "; ") + sessions;
   co_return Result<void>{};
-}
-
-Async<RunningWork> PgController::running_work(TimePoint deadline) {
-  const auto self = impl_;
-  co_await boost::asio::this_coro::throw_if_cancelled(false);
-  co_return co_await self->running_work(deadline);
-}
-
-Async<std::string> PgController::check_work(Spares spares) {
-  const auto self = impl_;
-  co_await boost::asio::this_coro::throw_if_cancelled(false);
-  co_return co_await self->check_work(spares);
-}
-
-PlannedStops& PgController::planned_stops() noexcept {
-  return impl_->planned_stops;
 }
 
 }  // namespace spilo::pg

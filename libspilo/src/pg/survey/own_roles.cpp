@@ -1,9 +1,9 @@
-// The roles in `postgresql.authentication`: their state on this server, and their logins to others.
+#include "survey/own_roles.hpp"
+
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
 #include "base/scram.hpp"
-#include "impl.hpp"
 #include "model/session_timeouts.hpp"
 #include "routers/router_database.hpp"
 
@@ -26,15 +26,15 @@ bool has_secret(const Credentials& account, const std::string& secret) {
 
 }  // namespace
 
-Async<OwnRoles> PgController::own_roles(bool compares, TimePoint deadline) {
-  const auto self = impl_;
-  co_await boost::asio::this_coro::throw_if_cancelled(false);
-  const auto& options = self->options;
+Async<OwnRoles> ask_own_roles(LocalSession& session,
+                              const PgOptions& options,
+                              bool compares,
+                              TimePoint deadline) {
   std::vector<std::string> names;
   for (const auto* one : {&options.replication, &options.rewind, &options.router, &options.proxy})
     names.push_back(sql_literal(one->username));
   auto sql = fmt::format(own_roles_sql, router_database, fmt::join(names, ", "));
-  const auto rows = co_await self->session.ask(std::move(sql), deadline);
+  const auto rows = co_await session.ask(std::move(sql), deadline);
   if (rows.has_error()) co_return rows.error();
 
   OwnRoles out;
@@ -50,16 +50,17 @@ Async<OwnRoles> PgController::own_roles(bool compares, TimePoint deadline) {
   co_return out;
 }
 
-Async<void> PgController::try_login(std::string conn_url,
-                                    Credentials account,
-                                    bool replicates,
-                                    TimePoint deadline) {
-  const auto self = impl_;
+Async<void> try_login_to(const OtherServers& others,
+                         Clock& clock,
+                         std::string conn_url,
+                         Credentials account,
+                         bool replicates,
+                         TimePoint deadline) {
   ha::Upstream server;
   server.conn_url = std::move(conn_url);
-  auto login = self->others.params_for(server, account);
+  auto login = others.params_for(server, account);
   if (replicates) login.set("replication", "true").set("options", without_timeouts(0));
-  const auto opened = co_await Connection::open(self->clock, std::move(login), deadline);
+  const auto opened = co_await Connection::open(clock, std::move(login), deadline);
   if (opened.has_value()) co_return Result<void>{};
 
   // 42501: the role lacks REPLICATION. A failed TLS handshake has no SQLSTATE.
@@ -69,12 +70,6 @@ Async<void> PgController::try_login(std::string conn_url,
                          (error.is(errc::command_failed) && (state.empty() || state == "42501"));
   const bool counts = replicates ? is_barred : state == "28P01";
   co_return Error(counts ? errc::denied : errc::unavailable, error.detail());
-}
-
-void PgController::note_refused_logins(std::string warning) {
-  if (warning == impl_->refused_logins) return;
-  impl_->refused_logins = std::move(warning);
-  impl_->background.changed();
 }
 
 }  // namespace spilo::pg

@@ -1,0 +1,27 @@
+// Finds the work that a planned stop would terminate, and calls the stop off for its sake.
+#pragma once
+
+#include "model/running_work.hpp"
+#include "routers/hold.hpp"
+
+namespace spilo::pg {
+
+class WorkCheck {
+ public:
+  WorkCheck(const Hold::Server& server, const Postmaster& postmaster)
+      : server_(server), postmaster_(postmaster) {}
+
+  Async<RunningWork> running_work(TimePoint deadline);
+  // See PgController::check_work().
+  Async<std::string> check(Spares spares);
+  // The last step before the signal of a stop. After an error the server must keep running.
+  Async<void> drain(Hold* hold, ha::HoldMode mode, PostmasterFile file);
+
+  PlannedStops stops;
+
+ private:
+  const Hold::Server& server_;
+  const Postmaster& postmaster_;
+};
+
+}  // namespace spilo::pg
