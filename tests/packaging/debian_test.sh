@@ -52,7 +52,8 @@ source=$(cd "$(dirname "$0")/../.." && pwd)
 # An installation neither starts nor stops a server.
 scripts=$(dpkg-deb --ctrl-tarfile "$package" | tar -xO --wildcards '*inst' '*rm')
 grep -q daemon-reload <<<"$scripts" || die "the package does not reload systemd's units"
-! grep -E 'systemctl|invoke' <<<"$scripts" | grep -v daemon-reload || die "a script could restart a service"
+! grep -E 'systemctl|invoke' <<<"$scripts" | grep -v daemon-reload ||
+  die "a script could restart a service"
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/lib/systemd/system/spilod@.service |
   grep >/dev/null -xF 'ExecStart=/usr/bin/spilod /etc/spilo/%i.yml' || die "the unit does not start the program of the package"
 grep -q '^ExecStart=/usr/bin/spilo-backup ' "$files/usr/lib/systemd/system/spilo-backup@.service" || die "the package lacks the unit for backups"

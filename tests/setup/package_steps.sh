@@ -102,7 +102,8 @@ step_released_package() {
     before=$(files_and_processes $n)
     install_package $n new.deb
     [ "$(files_and_processes $n)" = "$before" ] || die "dpkg has changed a file or a process"
-    [ "$(on $n systemctl show --value -p NeedDaemonReload spilod@n$n)" = no ] || die "no daemon-reload"
+    [ "$(on $n systemctl show --value -p NeedDaemonReload spilod@n$n)" = no ] ||
+      die "no daemon-reload"
     on $n systemctl restart spilod@n$n spilo-backup@n$n
     copy_bundle $n "n$n"
     on $n spilo-setup install "n$n" --wait 0 --allow-old-etcd # writes `pooling: true`

@@ -10,7 +10,8 @@ during_migration() { # during_migration COMMAND…: it must wait for the migrati
       RETURN 1; END'"
   local_app 'CREATE INDEX CONCURRENTLY items_n ON items (gated(n))' &
   migration=$!
-  soon app "SELECT 1 / count(*) FROM pg_stat_activity WHERE query ~ '^CREATE INDEX' AND wait_event = 'PgSleep'"
+  soon app "SELECT 1 / count(*) FROM pg_stat_activity
+    WHERE query ~ '^CREATE INDEX' AND wait_event = 'PgSleep'"
 
   "$@" >routine.out 2>&1 &
   command=$!
@@ -78,7 +79,8 @@ check_unreachable_candidate() {
   rule=(OUTPUT -d "10.0.0.$n" -p tcp --dport 5432 -j DROP)
   at_application iptables -A "${rule[@]}"
   soon has_no_proxy "$n"
-  ! ctl switchover --force --candidate "${name_of[n]}" >refusal 2>&1 || die "a router has lost the leader"
+  ! ctl switchover --force --candidate "${name_of[n]}" >refusal 2>&1 ||
+    die "a router has lost the leader"
   grep 'routers can log in' refusal
   at_application iptables -D "${rule[@]}"
 }

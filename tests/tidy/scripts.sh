@@ -3,7 +3,7 @@
 set -u
 cd "$1" || exit 2
 bad=0
-mapfile -t scripts < <(find .ci cmake examples libspilo tests -type f \( -name '*.sh' -o -path '.ci/*' -o -path 'cmake/debian/python/*' \) | sort)
+mapfile -t scripts < <(find .ci cmake examples libspilo tests -type f \( -name '*.sh' -o -path '.ci/*' -o -path 'cmake/debian/python/*' -o -path 'cmake/debian/post*' \) | sort)
 mapfile -t programs < <(grep -l '^#!' "${scripts[@]}")
 mapfile -t sourced < <(grep -L '^#!' "${scripts[@]}")
 shellcheck "${programs[@]}" || bad=1

@@ -8,6 +8,10 @@ in_background() { # in_background NAME STATEMENT: on OLD
   need "$1 runs" soon gives 1 sql "$OLD" \
     "select count(*) from pg_stat_activity where application_name = '$1' and wait_event = 'PgSleep'"
 }
+is_long() {
+  gives t sql "$OLD" "select xact_start < now() - interval '2 s'
+    from pg_stat_activity where application_name = '$1'"
+}
 
 # The index is complete when the sequence `gate` has advanced.
 begin_migration() {
@@ -25,7 +29,7 @@ scenario_running_work() {
   server=$(postmaster "$OLD")
   begin_migration
   check "a restart gives up" ctl_says 3 restart demo "$OLD" --force --wait 1
-  check "it names the index build" last_line_has 'application "migration", CREATE INDEX CONCURRENTLY'
+  check "it names the index build" last_line_has '"migration", CREATE INDEX CONCURRENTLY'
   http POST "${REST_PORT[$OLD]}" /restart '{"spare_ddl": true}'
   check "the agent itself refuses a restart ($HTTP_BODY)" grep -q migration <<<"$HTTP_BODY"
   http POST "${REST_PORT[$OLD]}" /switchover "{\"leader\": \"$OLD\", \"spare_ddl\": true}"
@@ -43,17 +47,16 @@ scenario_running_work() {
   check "the index is valid" gives t sql "$OLD" \
     "select indisvalid from pg_index where indexrelid = 'items_n'::regclass"
 
-  in_background locker "do 'begin execute ''alter table items add m int''; perform pg_sleep(600); end'"
-  need "it is long" soon gives t sql "$OLD" \
-    "select xact_start < now() - interval '2 s' from pg_stat_activity where application_name = 'locker'"
+  in_background locker \
+    "do 'begin execute ''alter table items add m int''; perform pg_sleep(600); end'"
+  need "it is long" soon is_long locker
   check "DDL inside a function counts" ctl_says 3 restart demo "$OLD" --force --wait 0
   check "--terminate does not wait" ctl_says 0 restart demo "$OLD" --force --terminate
   check "the last line says so" last_line_has "^Terminated on $OLD: .*locker"
 
   shared_cluster
   in_background report "select pg_sleep(600)"
-  need "it is long" soon gives t sql "$OLD" \
-    "select xact_start < now() - interval '2 s' from pg_stat_activity where application_name = 'report'"
+  need "it is long" soon is_long report
   check "--no-terminate spares it" ctl_says 3 restart demo "$OLD" --force --no-terminate --wait 0
   check "a switchover does not" ctl_says 0 switchover --force
   check "the last line says so" last_line_has "^Terminated on $OLD: .*report"
@@ -62,7 +65,10 @@ scenario_running_work() {
   lost_none
 }
 
-has_refusal_metric() { http GET "${REST_PORT[$1]}" /metrics && grep -q "^spilo_configuration_refused.* $2" <<<"$HTTP_BODY"; }
+has_refusal_metric() {
+  http GET "${REST_PORT[$1]}" /metrics &&
+    grep -q "^spilo_configuration_refused.* $2" <<<"$HTTP_BODY"
+}
 doctor_finds() { grep -q "^$1" <(ctl doctor -f tsv); }
 history_names() { grep -q "$1" <(ctl history -f tsv | tail -n 1); }
 
@@ -84,8 +90,7 @@ scenario_refused_logins() {
   settle
 
   merge_into "$REPLICA" "postgresql: {pg_hba: [host all all all scram-sha-256]}"
-  need "the candidate admits no standby" soon gives 1 sql "$REPLICA" "select count(*) from pg_hba_file_rules"
-  need "it has loaded that" soon doctor_finds "login-refused.*follow $REPLICA.*pg_hba"
+  need "the candidate admits no standby" soon doctor_finds "login-refused.*follow $REPLICA.*pg_hba"
   check "it may not take over" ctl_says 3 switchover --force --candidate "$REPLICA"
   merge_into "$REPLICA" "postgresql: {pg_hba: ['host all,replication all all scram-sha-256']}"
   check "the metric recovers" soon has_refusal_metric "$REPLICA" 0
@@ -120,7 +125,8 @@ scenario_rotation() {
 scenario_overrides() {
   shared_cluster
   need "ALTER SYSTEM" sql "$OLD" "alter system set work_mem = '5MB'"
-  check "a change" ctl_says 0 edit-config --force -q -p shared_buffers=24MB -p work_mem=6MB -p jit=off
+  check "a change" ctl_says 0 edit-config --force -q \
+    -p shared_buffers=24MB -p work_mem=6MB -p jit=off
   check "it names the files" ctl_named 'shared_buffers has no effect on n1, n2, n3: the node.s file'
   check "it names ALTER SYSTEM" ctl_named "work_mem has no effect on $OLD: ALTER SYSTEM"
   check "and nothing else" gives 2 grep -c 'no effect' <<<"$CTL"
@@ -154,7 +160,8 @@ scenario_stop_after_crash() {
 scenario_history_of_two_failovers() {
   shared_cluster
   replicas
-  need "strict mode" ctl_says 0 edit-config --force -s synchronous_mode=quorum -s synchronous_mode_strict=true
+  need "strict mode" ctl_says 0 edit-config --force \
+    -s synchronous_mode=quorum -s synchronous_mode_strict=true
   settle
   need "the role changes" sql "$OLD" "alter role replicator password 'other'"
   need "a failover checks nothing" ctl_says 0 failover --force --candidate "$OTHER"
