@@ -96,7 +96,7 @@ step_migration() {
 }
 
 shows_blocked_client() {
-  local_app 'ANALYZE items' &
+  local_app 'BEGIN; LOCK items IN SHARE UPDATE EXCLUSIVE MODE; COMMIT' &
   soon eval "ctl sessions --blocked -f tsv | grep 127.0.0.1"
 }
 has_event() { ctl events | grep -E -- "$1"; }
