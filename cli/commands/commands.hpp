@@ -8,6 +8,7 @@
 #include "cli/app.hpp"
 #include "cli/render.hpp"
 #include "control/base/cluster.hpp"
+#include "control/members/spared_work.hpp"
 #include "model/cluster_view.hpp"
 
 namespace spilo::cli {
@@ -24,6 +25,8 @@ struct VerbOptions {
   bool force = false;
   bool no_wait = false;
   bool no_terminate = false;
+  bool terminate = false;
+  std::optional<double> work_wait_s;
   bool wait = false;
   double timeout_s = 0;  // 0: the default of the command
   std::string role;
@@ -127,6 +130,9 @@ void keep_newest(std::vector<Timed>& list, WallTime since, int lines) {
   std::erase_if(list, [since](const Timed& one) { return one.time < since; });
   if (lines > 0 && std::ssize(list) > lines) list.erase(list.begin(), list.end() - lines);
 }
+
+// How long the command waits for which work. With --compat it waits only if it is told to.
+Patience patience_in(const App& app, const VerbOptions& options);
 
 // Throws Stop with a usage error unless `role` is leader, primary, standby-leader, replica,
 // standby, any or empty.

@@ -8,20 +8,12 @@
 
 #include "common/library/control.hpp"
 #include "common/system/process.hpp"
+#include "control/base/silent_caller.hpp"
 
 namespace appliance {
 namespace {
 
 namespace control = spilo::control;
-
-class SilentCaller final : public control::Caller {
- public:
-  SilentCaller() : Caller(false) {}
-  void say(std::string_view /*line*/) override {}
-  void announce(std::string_view /*line*/) override {}
-  void note(std::string_view /*line*/) override {}
-  void phase(const spilo::ReportedDecision& /*decision*/, spilo::WallTime /*start*/) override {}
-};
 
 // The first agent creates the file of an SQLite store.
 bool has_store(const NodeBackups& node) {
@@ -33,7 +25,7 @@ void with_cluster(const std::string& file, const std::function<void(control::Clu
   control::Sources sources;
   sources.file = file;
   try {
-    SilentCaller caller;
+    control::SilentCaller caller;
     control::Cluster cluster(caller, control::read_settings(sources, read_environment()), {});
     work(cluster);
   } catch (const control::Stop& stop) {

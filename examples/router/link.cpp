@@ -240,6 +240,7 @@ class Link::Observer {
       show_work(restores(), session);
       refresh_logins(session);
       if (report_.others_restore) report_.others_restore = do_others_work(false, session);
+      session.show_rotation(orders_.account);
       const auto row = session.query(question).at(0);
       if (is_notified(session) || row.at(0) != "t") return;
 

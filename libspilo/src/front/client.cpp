@@ -91,12 +91,14 @@ Expected<void> change_pause(ClientCall& call, bool wanted) {
                              fmt::join(behind, ", "))};
 }
 
-std::vector<std::string> warnings_for(const ClientCall& call,
+std::vector<std::string> warnings_for(ClientCall& call,
                                       const json::Value& before,
                                       const json::Value& after) {
   auto out = control::warnings_of_change(before, after);
   if (const auto config = parse_dynamic_config(after))
     out.push_back(vacant_zones(*config, call.picture.view));
+  for (auto& one : control::overridden_changes(call.cluster, call.picture.view, before, after))
+    out.push_back(std::move(one));
   std::erase(out, std::string());
   return out;
 }
@@ -119,10 +121,11 @@ Expected<std::vector<std::string>> change_config(ClientCall& call, const json::V
 Expected<UpgradeResult> change_version(ClientCall& call,
                                        int to,
                                        bool only_check,
-                                       const std::string& keep = {}) {
-  control::MajorUpgrade order(call.cluster, to);
-  order.keep(keep);
-  auto report = order.run(call.picture.view, only_check);
+                                       const UpgradeOptions& options = {}) {
+  control::MajorUpgrade upgrade(call.cluster, to);
+  upgrade.patience = front::patience_of(options.work);
+  upgrade.keep(options.keep);
+  auto report = upgrade.run(call.picture.view, only_check);
   const auto& record = report.record;
   if (report.code == control::Exit::done)
     return UpgradeResult{control::notes_of(record),
@@ -227,7 +230,7 @@ Expected<std::vector<std::string>> Client::check_upgrade(int to, TimeLimit limit
 Expected<UpgradeResult> Client::upgrade(int to, const UpgradeOptions& options) const {
   return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
     call.on_phase = options.on_phase;
-    return change_version(call, to, false, options.keep);
+    return change_version(call, to, false, options);
   });
 }
 

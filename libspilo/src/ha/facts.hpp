@@ -170,6 +170,7 @@ struct OperatorRequest {
   std::optional<WallTime> schedule;  // restart: at this time
   Duration timeout{};
   std::string slot = {};  // drop_slot: that of an absent member
+  HoldMode hold = HoldMode::usual;  // for restart
   bool operator==(const OperatorRequest&) const = default;
 };
 

@@ -49,6 +49,7 @@
 #include "server/local_session.hpp"
 #include "server/login_check.hpp"
 #include "server/postmaster.hpp"
+#include "server/running_work.hpp"
 #include "server/server_log.hpp"
 #include "server/server_module.hpp"
 #include "server/silent_readers.hpp"
@@ -446,7 +447,10 @@ struct PgController::Impl {
   TimePoint may_write_until = TimePoint::max();
   std::function<Async<void>(std::string reason)> before_planned_stop;  // may be empty
   Hold::Server for_holds{options, dynamic, may_write_until, session, clock, log, {}};
+  WorkCheck work_check{for_holds, postmaster};
 
+  std::string refused_logins;   // see PgController::note_refused_logins()
+  TimePoint answered_at{};      // when the last observation with an answer of the server began
   bool refused_start = false;   // the last postmaster ended before it accepted its configuration
   TimePoint next_blind_stop{};  // the earliest time for claim_stop_to_compare()
 

@@ -16,8 +16,12 @@ std::string problem_of_target(int to);
 // Records a new run. The agents then do its work. `keep`: see Record::kept.
 //   invalid_argument   libspilo can't run this version
 //   conflict           an upgrade runs, or the cluster has obstacles(); one line for each
-Async<Record> begin(
-    ClusterStore& store, int to, bool only_check, TimePoint deadline, NodeName keep = NodeName());
+Async<Record> begin(ClusterStore& store,
+                    int to,
+                    bool only_check,
+                    TimePoint deadline,
+                    NodeName keep = NodeName(),
+                    Spares spares = Spares::nothing);
 
 // Ends the running upgrade on an operator's order, with the phase `refused` or `undone`. Also
 // calls a rollback off.

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "control/base/cluster.hpp"
+#include "control/members/spared_work.hpp"
 #include "model/upgrade.hpp"
 
 namespace spilo::control {
@@ -40,7 +40,10 @@ class MajorUpgrade {
   // Orders the rollback of the run in `before`, or follows it. Waits until the old version leads.
   Report roll_back(const ClusterView& before);
 
+  Patience patience;  // with the work on the leader
+
  private:
+  UpgradeReport begin_after_work(const Member& leader, std::string last_id);
   UpgradeReport begin_and_follow(const std::string& last_id, bool only_check);
   UpgradeReport follow(upgrade::Record record);
   Report follow_rollback(upgrade::Record record);
@@ -54,6 +57,7 @@ class MajorUpgrade {
   Duration limit_;
   NodeName keep_;
   TimePoint until_{};
+  Spares spares_ = Spares::nothing;
   std::size_t steps_told_ = 0;  // of the run that follow() watches
   std::set<std::string> findings_told_;
 };

@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <atomic>
-
 #include "config/node_options.hpp"
 #include "doctor/checks.hpp"
 #include "model/fitness.hpp"
@@ -20,12 +18,6 @@ namespace spilo::doctor {
 using namespace std::chrono_literals;
 using boost::asio::awaitable;
 
-struct Examination::FromDisks {
-  MachineFacts machine;
-  std::optional<pg::ConnectParams> login;
-  std::atomic<bool> complete = false;
-};
-
 awaitable<net::HttpResponse> Examination::handle(rest::Request request) {
   const rest::Target target(request.target());
   if (request.method() == "GET" && target.first_segment() == "doctor") return answer();
@@ -35,6 +27,10 @@ awaitable<net::HttpResponse> Examination::handle(rest::Request request) {
     return answer_about_backends();
   if (request.method() == "GET" && target.first_segment() == "fitness")
     return answer_about_fitness();
+  if (request.method() == "GET" && target.first_segment() == "work") return answer_about_work();
+  if (request.method() == "GET" && target.first_segment() == "logins") return answer_about_logins();
+  if (request.method() == "GET" && target.first_segment() == "overrides")
+    return answer_about_overrides();
   return api_.handle(std::move(request));
 }
 
@@ -42,7 +38,7 @@ Async<std::shared_ptr<Examination::FromDisks>> Examination::read_disks() {
   const auto executor = co_await boost::asio::this_coro::executor;
   auto out = std::make_shared<FromDisks>();
   const int guard = guard_ ? guard_->pid() : 0;
-  const auto read = [out, guard, options = file_.node->postgresql, counted = threads_] {
+  const auto read = [out, guard, options = options_(), counted = threads_] {
     out->machine = survey_machine(options.data_dir, guard);
     out->login = pg::survey_login(options);
     out->complete = true;
@@ -91,6 +87,8 @@ awaitable<net::HttpResponse> Examination::answer() {
   else
     out.skip(check::server, server.error().text(), "Run `spiloctl why`.");
   if (server.has_value()) co_await check_fitness(&out);
+  co_await check_logins(&out);
+  check_overrides(out);
 
   auto document = json::Value::object();
   document.set("findings", findings_json(out.all));

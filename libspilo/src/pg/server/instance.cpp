@@ -345,12 +345,13 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   if (fast) co_await leave_silent_readers(writes, starts_again);
 
   Hold hold(for_holds, hold_mode, writes);
-  const auto drained = co_await hold.drain(*file);
+  const auto drained = co_await work_check.drain(&hold, hold_mode, *file);
   if (drained.has_error()) co_return drained.error();
 
   say(fast ? "stopping PostgreSQL" : "stopping PostgreSQL at once");
   postmaster.note_stop();
   postmaster.signal(file->pid, fast ? SIGINT : SIGQUIT);
+  const auto stopped_at = clock.now();
   background.changed();  // the server accepts no clients any more
   // The time limit for the stop begins here, because the server still served clients during the
   // checkpoint.
@@ -360,12 +361,18 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
     ended = co_await wait_for_end(clock, file->pid, std::min(deadline, clock.now() + 300ms));
 
   auto shut_down_at = TimePoint::max();  // when the shutdown checkpoint was first seen
-  while (fast) {
-    const auto next = starts_again ? std::min<TimePoint>(deadline, clock.now() + 500ms) : deadline;
+  for (bool ignored = false; fast;) {
+    const auto next = std::min<TimePoint>(deadline, clock.now() + 500ms);
     ended = co_await silent_readers.wait_for_end(file->pid, next, &background);
     if (ended) break;
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
 
+    // Look twice, because a checkpointer that works can also sleep for a moment.
+    if (std::exchange(ignored, postmaster.ignores_stop(*file, answered_at, stopped_at)) &&
+        ignored) {
+      log.warning("killing PostgreSQL: it does not shut down during its recovery from a crash");
+      break;
+    }
     if (starts_again && only_read_from()) {
       // After SIGTERM the archiver completes its present file, and begins no other one. So a backlog
       // does not delay the start, and a working archive_command leaves no partial file.
@@ -414,6 +421,7 @@ bool PgController::Impl::only_read_from() {
 Async<void> PgController::Impl::stop_in_order(ha::Task task) {
   Hold hold(for_holds, task.hold, !postmaster.is_standby());
   const auto awaited = co_await hold.prepare(postmaster.live());
+  if (awaited.has_error() && task.hold == ha::HoldMode::no_terminate) ++work_check.stops.called_off;
   if (awaited.has_error()) co_return awaited.error();
 
   // A stop that fences has no checkpoint, and the rule `lease-expiring` cancels a stop that has one.
@@ -504,6 +512,7 @@ Async<void> PgController::Impl::restart(ha::Task task) {
 
   Hold hold(for_holds, task.hold, !standby);
   const auto awaited = co_await hold.prepare(postmaster.live());
+  if (awaited.has_error() && task.hold == ha::HoldMode::no_terminate) ++work_check.stops.called_off;
   if (awaited.has_error()) co_return awaited.error();
 
   // The operator's time limit applies only to the start. The stop has its usual limit: the server
