@@ -133,27 +133,37 @@ scenario_overrides() {
   check "doctor finds it" soon doctor_finds 'overridden-setting.*shared_buffers'
 }
 
-# The postmaster gets the signal of the stop before the replay of its recovery has begun.
-scenario_stop_after_crash() {
+has_no_task() { http GET "${REST_PORT[$1]}" /patroni && [[ $HTTP_BODY != *'"task"'* ]]; }
+waits_for_file() { [[ $(ps -o state= -p "$(pgrep -P "$1" -f startup)") == S ]]; }
+stop_in_recovery() { # stop_in_recovery [SIGNAL]: with HUP, the recovery goes on before the stop
   shared_cluster
-  local server mark
-  server=$(postmaster "$OLD") mark=$(log_mark "$OLD")
   set_config '{"primary_start_timeout": 300}' primary_start_timeout
+  settle
+  need "the reload has ended" soon has_no_task "$OLD"
+  local server
+  server=$(postmaster "$OLD") MARK=$(log_mark "$OLD")
   node_kill "$OLD" STOP
   # The recovery first reads this file, and waits until it is opened for writing.
   as_user mkfifo "$WORK/$OLD/data/backup_label"
   kill -KILL "$(sql "$OLD" "select pid from pg_stat_activity where backend_type = 'walwriter'")"
-  need "the recovery waits" soon pgrep -P "$server" -f startup
+  need "the recovery waits" soon waits_for_file "$server"
   rm "$WORK/$OLD/data/backup_label"
+  [ $# = 0 ] || kill "-$1" "$server"
   node_kill "$OLD" TERM
   node_kill "$OLD" CONT
   need "the agent ends" node_gone "$OLD"
-  check "the agent has not waited" logged_since "$OLD" "$mark" 'during its recovery from a crash'
   need "another node leads" soon new_leader "$OLD"
+  check "it has not waited for more WAL" gives 0 grep -c 'leaving the lock to a' "$WORK/$LEADER.log"
   node_start "$OLD"
   settle
   judge
   lost_none
+}
+
+scenario_stop_after_crash() {
+  stop_in_recovery HUP
+  stop_in_recovery
+  check "the agent has not waited" logged_since "$OLD" "$MARK" 'during its recovery from a crash'
 }
 
 # No standby gets the first new timeline, so the next leader leaves the old one at the same place.

@@ -320,6 +320,13 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   }
   postmaster.adopt(file->pid);
   const bool hands_over = fast && checkpoint_first && writes && !starts_again;
+  if (hands_over) {
+    // Only a crash gives a running postmaster another checkpointer.
+    const auto renewed_at = start_of(checkpointer_of(file->pid).pid);
+    const bool just_opened = observer.last() && observer.last()->just_opened;
+    if (renewed_at - 2s > start_of(file->pid) && (renewed_at > answered_at || just_opened))
+      co_await await_return_of_standbys(session, clock);
+  }
   if (hands_over) co_await await_replay_of_standbys(session, clock, clock.now() + 5s);
   if (fast && checkpoint_first) co_await checkpoint_before_stop(writes);
   if (fast) co_await leave_silent_readers(writes, starts_again);

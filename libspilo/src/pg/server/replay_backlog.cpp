@@ -2,6 +2,7 @@
 
 #include <cstdlib>
 #include <map>
+#include <utility>
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -40,6 +41,20 @@ boost::asio::awaitable<void> await_replay_of_standbys(LocalSession& session,
     }
     if (!gains || clock.now() >= deadline) co_return;
     if (!co_await sleep_until(clock, clock.now() + 20ms)) co_return;
+  }
+}
+
+boost::asio::awaitable<void> await_return_of_standbys(LocalSession& session, Clock& clock) {
+  constexpr const char* all_stream =
+      "SELECT count(*) > 0 AND count(*) >= "
+      "(SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'physical') "
+      "FROM pg_stat_replication WHERE state = 'streaming'";
+  bool has_answered = false;
+  for (auto deadline = clock.now() + 1s; clock.now() < deadline;) {
+    const auto rows = co_await session.ask(all_stream, clock.now() + 1s);
+    if (rows.has_value() && rows->is_true(0, 0)) co_return;
+    if (rows.has_value() && !std::exchange(has_answered, true)) deadline = clock.now() + 3s;
+    if (!co_await sleep_until(clock, clock.now() + 100ms)) co_return;
   }
 }
 

@@ -11,4 +11,8 @@ boost::asio::awaitable<void> await_replay_of_standbys(LocalSession& session,
                                                       Clock& clock,
                                                       TimePoint deadline);
 
+// Gives a primary a moment to end its recovery from a crash, and then its standbys a moment to connect
+// again. After a shutdown without them, they would wait a ttl for a member with all WAL.
+boost::asio::awaitable<void> await_return_of_standbys(LocalSession& session, Clock& clock);
+
 }  // namespace spilo::pg
