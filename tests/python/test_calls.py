@@ -25,6 +25,8 @@ CALLS: dict[str, tuple[Any, ...]] = {
     **dict.fromkeys(["risks", "failover", "restart", "flush_restart", "reload", "reinit"], ("n1",)),
     **dict.fromkeys(["patch_config", "replace_config"], ({"ttl": 30},)),
     **dict.fromkeys(["check_upgrade", "upgrade"], (18,)),
+    **dict.fromkeys(["events", "sessions"], ()),
+    "remove_member": ("n3",),
     "schedule_switchover": (LATER,),
     "schedule_restart": (LATER, "n1"),
 }
@@ -129,7 +131,7 @@ class InterruptionTest(Case):
     def test_ctrl_c_ends_each_call_of_a_client(self) -> None:
         public = {name for name in dir(spilo.Client) if not name.startswith("_")}
         quick = {"from_file", "from_url", "cluster", "for_cluster", "watch", "cancel", "clone"}
-        self.assertEqual(public - quick - {"close"}, set(CALLS))
+        self.assertEqual(public - quick - {"close", "with_reason"}, set(CALLS))
 
         for name, arguments in CALLS.items():
             url, asked = self.silent_store()
