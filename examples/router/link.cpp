@@ -68,7 +68,18 @@ void read_announcement(const std::string& payload, Link::Report& report) try {
 
 // The advisory locks of the protocol. Those with a higher first key name the stuck sessions.
 constexpr int first_key = 1936746860;
-enum class Lock { hold = 1, serving, present, active, unsurveyed, survey, clients, unlisted, busy, stalled };
+enum class Lock {
+  hold = 1,
+  serving,
+  present,
+  active,
+  unsurveyed,
+  survey,
+  clients,
+  unlisted,
+  busy,
+  stalled
+};
 // The second key of WORKING is the server's time, so the lock of a frozen router counts only for 1 s.
 constexpr int working_key = first_key - 1;
 constexpr const char* tenths_now =
@@ -528,7 +539,7 @@ class Link::Observer {
   bool busy_ = false;        // the session has that lock
   std::string stamp_;        // the second key of the session's lock WORKING; empty: it has none
   Time next_stamp_{};
-  bool unlisted_ = false;    // the session has that lock
+  bool unlisted_ = false;  // the session has that lock
   ClientLocks listed_;
   Complaint about_server_, about_logins_;
 };

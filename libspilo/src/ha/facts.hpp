@@ -169,7 +169,7 @@ struct OperatorRequest {
   bool from_leader = false;          // reinitialize: copy from the leader, with pg_basebackup
   std::optional<WallTime> schedule;  // restart: at this time
   Duration timeout{};
-  std::string slot = {};  // drop_slot: that of an absent member
+  std::string slot = {};            // drop_slot: that of an absent member
   HoldMode hold = HoldMode::usual;  // for restart
   bool operator==(const OperatorRequest&) const = default;
 };

@@ -90,7 +90,7 @@ constexpr std::array table = {
           Action::health_check,
           authorised,
           "the servers that [refuse](../security.md#refused-logins) this node's replication login "
-          "(`refused`), and the number of connected `routers`",
+          "(`refused`), the number of connected `routers`, and whether it has the `module`",
           "200"},
     Route{"GET",
           "overrides",

@@ -49,6 +49,12 @@ std::string obstacle_at(const LoginAnswers& answers, const NodeName& leader, con
         there,
         routers,
         next.str());
+  const bool lacks_module = own.find("module") != nullptr && !own.get_bool("module");
+  if (routers > 0 && lacks_module && answers.at(leader).get_bool("module"))
+    return fmt::format(
+        "PostgreSQL on {} runs without the server module, so the routers would close all sessions. "
+        "`spiloctl doctor` names the cure. Apply it, name another candidate, or stop the routers",
+        next.str());
   return {};
 }
 

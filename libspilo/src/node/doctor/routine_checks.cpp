@@ -34,6 +34,8 @@ awaitable<net::HttpResponse> Examination::answer_about_logins() {
   const auto roles = co_await postgres_->own_roles(true, clock_.now() + 1s);
   if (roles.has_value())
     document.set("routers", roles->routers).set("other_password", roles->other_password);
+  if (const auto status = board_.get(); status->node && status->node->running())
+    document.set("module", status->node->has_module);
 
   auto tries = node::refused_logins(postgres_,
                                     options_(),
