@@ -67,8 +67,9 @@ check "the log has it" soon grep -q 'INFO: event: setting master_stop_timeout' "
 for _ in 1 2 3; do request n1 /reload -u oncall:wrong -X POST >/dev/null; done
 check "a refused login is logged" soon grep -q 'refused POST /reload from 127.0.0.77' "$WORK/n1.log"
 check "the list needs a login" lacks alice request n1 /events
-check "the status page has the reason" matches '<b>ticket' request n1 /status/overview.json
-check "but no user" lacks 'alice|oncall|127.0.0.77' request n1 /status/overview.json
+check "the status page has the command" matches 'edit-config --set' request n1 /status/overview.json
+check "but no user and no reason" \
+  lacks 'alice|oncall|127.0.0.77|ticket' request n1 /status/overview.json
 
 step "a switchover"
 need "the tables" sql n1 "CREATE ROLE app LOGIN PASSWORD 'seKret-app';

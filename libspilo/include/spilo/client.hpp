@@ -424,7 +424,7 @@ class Client {
   Expected<std::vector<std::string>> clusters(TimeLimit limit = to_read) const;
   /// A client of another cluster, with the same store, passwords and certificates.
   [[nodiscard]] Client for_cluster(const std::string& name) const;
-  /// A copy whose changes have this reason in events(). The status page shows it without a login.
+  /// A copy whose changes have this reason in events().
   [[nodiscard]] Client with_reason(const std::string& reason) const;
 
   /// Reads the cluster from the store.

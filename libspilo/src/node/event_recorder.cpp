@@ -183,7 +183,8 @@ json::Value EventRecorder::public_entries() const {
     auto& row = rows.emplace_back();
     row.set("time", std::int64_t{one->time.time_since_epoch().count()}).set("kind", one->kind);
     row.set("text", events::change_text(*one)).set("outcome", one->outcome);
-    row.set("reason", one->reason);
+    // A user's reason is free text, and can name a person or a secret.
+    row.set("reason", one->kind == "leader" ? one->reason : std::string());
   }
   return rows;
 }
