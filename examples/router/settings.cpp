@@ -58,6 +58,7 @@ constexpr Key account_keys[] = {
     {"password", "", "its password, as on the nodes"},
     {"password_file", "", "or a file with that password"},
     {"former_password", "", "during a rotation: is tried after the password"},
+    {"former_password_file", "", "or a file with that password"},
     {"sslmode", "", "default: prefer, or verify-full with sslrootcert"},
     {"sslrootcert", "", "CA certificate of the PostgreSQL servers"},
     {"sslcert", "", "client certificate for the PostgreSQL servers"},
@@ -290,25 +291,30 @@ Place place_of(const Given& given, const Values& variables) {
   return place;
 }
 
+std::string password_of(const Given& given, const std::string& key, const Values& variables) {
+  std::filesystem::path file = given.text(key + "_file");
+  if (file.empty()) return given.text(key);
+
+  // For LoadCredential= of systemd. An absolute path stays as it is.
+  if (variables.contains("CREDENTIALS_DIRECTORY"))
+    file = variables.at("CREDENTIALS_DIRECTORY") / file;
+  if (::access(file.c_str(), R_OK) != 0)
+    given.refuse(key + "_file", "the path of a readable file: " + last_system_error());
+  auto password = read_text(file);
+  password.erase(password.find_last_not_of("\r\n") + 1);
+  return password;
+}
+
 Account account_of(const Given& given, const Values& variables) {
   Account account{given.text("username"),
-                  given.text("password"),
+                  password_of(given, "password", variables),
                   given.text("sslmode"),
                   given.path("sslrootcert"),
                   given.path("sslcert"),
                   given.path("sslkey"),
                   given.has_store()};
-  account.former_password = given.text("former_password");
+  account.former_password = password_of(given, "former_password", variables);
   if (account.username.empty()) account.username = "spilo_" + given.account();
-  if (std::filesystem::path file = given.text("password_file"); !file.empty()) {
-    // For LoadCredential= of systemd. An absolute path stays as it is.
-    if (variables.contains("CREDENTIALS_DIRECTORY"))
-      file = variables.at("CREDENTIALS_DIRECTORY") / file;
-    if (::access(file.c_str(), R_OK) != 0)
-      given.refuse("password_file", "the path of a readable file: " + last_system_error());
-    account.password = read_text(file);
-    account.password.erase(account.password.find_last_not_of("\r\n") + 1);
-  }
   if (account.password.empty() && account.sslcert.empty())
     fail("{}.password ({}) is not set; give the router and each node the same one",
          given.account_section(),

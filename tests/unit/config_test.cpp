@@ -424,10 +424,12 @@ TEST_CASE(
   result = load({file},
                 {{"CREDENTIALS_DIRECTORY", directory.path()},
                  {"SPILO_REPLICATION_PASSWORD_FILE", open},
+                 {"SPILO_REPLICATION_FORMER_PASSWORD_FILE", "super"},
                  {"SPILO_SUPERUSER_PASSWORD", "direct"}});
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
   CHECK(result.config->node->postgresql.superuser.password == "direct");
   CHECK(result.config->node->postgresql.replication.password == "x");
+  CHECK(result.config->node->postgresql.replication.former_password == "s3cret");
   CHECK(shown(result.problems).find("can be read by every user") != std::string::npos);
 
   for (const auto& [name, message] :

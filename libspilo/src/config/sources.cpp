@@ -20,8 +20,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::array<std::string_view, 5> secret_keys = {
-    "password", "sslpassword", "keyfile_password", "key_password", "token"};
+constexpr std::array<std::string_view, 6> secret_keys = {
+    "password", "former_password", "sslpassword", "keyfile_password", "key_password", "token"};
 constexpr std::size_t file_bytes_max = 4u << 20;
 
 Result<std::string> read_file(const std::string& path) {
