@@ -90,7 +90,7 @@ bool Node::Impl::open_rest() {
   control.measure = [this] {
     const auto status = board.get();
     const bool answers = rest::server_answers(*status) && status->task.empty();
-    return usage_meter.measure(clock, config.node->postgresql, answers);
+    return usage_meter.measure(clock, pg_options(), answers);
   };
   control.refused = std::bind_front(&node::EventRecorder::log_refusal, recorder.get());
   api = std::make_unique<rest::RestApi>(

@@ -109,7 +109,7 @@ class LocalUpgradeHost final : public UpgradeHost {
   }
 
   Async<void> take_part(upgrade::Record record, std::uint64_t number, std::string sealed) override {
-    const auto secret = pg::offer_secret(record.secret, node_.config.node->postgresql);
+    const auto secret = pg::offer_secret(record.secret, node_.options());
     return on_disk([secret, number, part = std::move(sealed)](const pg::Workspace& files) {
       return pg::take_part(files, secret, number, part);
     });
