@@ -18,6 +18,7 @@ scenario_upgrade_kept() {
   upgrade_succeeds --keep "$OTHER" --force
   need "list shows the choice" soon is_kept "$OTHER"
   check "doctor shows it" doctor_names upgrade-open
+  check "remove-member refuses it" ctl_says 3 remove-member "$OTHER" --force
   check "the kept member holds no WAL back" soon has_no_slot "$OLD" "$OTHER"
   kill_all_of "$OTHER"
   need "its key expires" soon eval '! is_kept "$OTHER"'
