@@ -9,6 +9,9 @@
 #include <filesystem>
 #include <sstream>
 
+#include "control/base/cluster.hpp"
+#include "control/base/command_record.hpp"
+#include "control/base/silent_caller.hpp"
 #include "setup/node_file.hpp"
 
 namespace setup {
@@ -80,6 +83,18 @@ std::string running_leader(const Array& members) {
 std::string running_leader(const std::string& file) {
   std::string problem;
   return running_leader(listed_members(file, problem).value_or(Array{}));
+}
+
+void record_event(const std::string& file, const std::string& command) try {
+  namespace control = spilo::control;
+  control::SilentCaller caller;
+  control::CommandRecord record(caller, command, {});
+  control::Cluster cluster(caller, control::read_settings({.file = file}, {}), {});
+  cluster.load();  // finds a server of the store that answers; the record has only 2 s
+  record.note_change();
+  record.finish(control::Exit::done);
+} catch (const spilo::control::Stop& stop) {
+  fmt::print(stderr, "warning: `spiloctl events` lacks this command: {}\n", stop.message());
 }
 
 Value node_in(const Bundle& bundle) {

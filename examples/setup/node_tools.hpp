@@ -21,6 +21,9 @@ bool is_member_at(const Value& row, const std::string& address);
 std::string running_leader(const Array& members);
 std::string running_leader(const std::string& file);
 
+// Adds a command to `spiloctl events`, through this machine's node file. It does not fail.
+void record_event(const std::string& file, const std::string& command);
+
 // The node's file in a bundle.
 Value node_in(const Bundle& bundle);
 

@@ -172,6 +172,7 @@ void reboot_machine(const RebootOptions& options, bool dry_run) {
       last_line.push_back(std::move(terminated));
     if (const auto work = work_on(record->name); !work.empty())
       last_line.push_back(fmt::format("Terminated on the replica {}: {}.", record->name, work));
+    record_event(node_path(record->name), "spilo-setup reboot " + record->name);
   }
 
   // When this command returns, the next machine must already see that this one is down.

@@ -160,6 +160,7 @@ void complete_rotation(const Bundle& bundle) {
           "their bundles. After an application's machine, repeat this command.\n",
           fmt::join(missing, ", "));
     change_roles(node, leader);
+    record_event(node_path(bundle.machine.name), "spilo-setup rotate");
   }
   if (!admits_replication(leader, account_value(node, "replication", "password")))
     fail("the leader refuses both passwords of the role replicator. Run `spiloctl doctor`");

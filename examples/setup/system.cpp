@@ -222,7 +222,10 @@ void require_root() {
 
 void use_plain_environment() {
   const auto path = spilo::own_search_path() + ":/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+  const char* given = std::getenv("SUDO_USER");
+  const std::string person = given != nullptr ? given : "";
   ::clearenv();
+  if (!person.empty()) ::setenv("SUDO_USER", person.c_str(), 1);  // for `spiloctl events`
   ::setenv("PATH", path.c_str() + (path[0] == ':' ? 1 : 0), 1);
 }
 

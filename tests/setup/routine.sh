@@ -119,6 +119,8 @@ step_audit() {
   has_event 'setting member_slots_ttl: .*1h.*slow repairs'
   has_event 'command restart .*--rolling.*; done.*minor update'
   has_event 'command switchover .*; done.*spilo-setup reboot'
+  has_event 'command spilo-setup reboot n.; done'
+  has_event 'command spilo-setup rotate; done'
   [ "$(has_event ' leader n. -> n.' | wc -l)" -ge 6 ] || die "a change of the leader is missing"
   ! ctl events | grep -F "$(password replication)" || die "an event has a secret"
 }
