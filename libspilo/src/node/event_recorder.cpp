@@ -6,6 +6,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <random>
 
+#include "config/node_options.hpp"
 #include "model/keys.hpp"
 #include "model/reply_code.hpp"
 #include "parts.hpp"
