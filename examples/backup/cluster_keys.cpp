@@ -54,11 +54,16 @@ void erase_stopped_cluster(const NodeBackups& node) {
 }
 
 void require_no_member(const spilo::ClusterView& view) {
-  if (view.members.empty() && !view.leader) return;
+  // In an empty store, the kept member of an upgrade could lead with its old data.
+  auto running = view.members;
+  if (const auto* kept = kept_member(spilo::upgrade::parse_record(view.upgrade), view))
+    running.push_back(*kept);
+
+  if (running.empty() && !view.leader) return;
   throw std::runtime_error(fmt::format(
       "these members run: {}. Stop their agents, the leader last. The key of a lost member expires "
       "after `ttl`",
-      view.members.empty() ? control::holder(view) : control::names_of(view.members)));
+      running.empty() ? control::holder(view) : control::names_of(running)));
 }
 
 }  // namespace appliance
