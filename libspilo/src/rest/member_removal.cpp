@@ -8,6 +8,7 @@
 #include "core/percent_encoding.hpp"
 #include "model/codec.hpp"
 #include "model/keys.hpp"
+#include "model/upgrade.hpp"
 #include "rest/api.hpp"
 #include "runtime/with_deadline.hpp"
 #include "status_facts.hpp"
@@ -29,6 +30,9 @@ std::string reason_to_keep(const PublicStatus& status, const NodeName& name) {
   if (const auto* key = view.member(name); key != nullptr && !key->imported())
     return "its agent runs, or has stopped less than a ttl ago. Stop the agent, and wait until "
            "`spiloctl list` shows that";
+  if (const auto record = upgrade::parse_record(view.upgrade);
+      record.has_way_back() && record.kept == name)
+    return "it is kept as the way back from an upgrade. Run `spiloctl upgrade --finalize` first";
   for (const auto& other : view.members)
     if (other.name != name && codec::slot_name(other.name) == slot)
       return fmt::format("the member {} has the same slot", other.name.str());
