@@ -112,6 +112,14 @@ TEST_CASE(
     REQUIRE(copied.has_error());
     CHECK(copied.error().text().find(reason) != std::string::npos);
   }
+
+  // After a change of the major version, the message names the place of the old data.
+  const auto aside = b.options.data_dir + ".upgrade/aside";
+  std::filesystem::create_directories(aside);
+  std::filesystem::rename(b.options.data_dir + "/base", aside + "/base");
+  const auto copied = b.perform(again);
+  REQUIRE(copied.has_error());
+  CHECK(copied.error().text().find(".upgrade/aside, and start") != std::string::npos);
 }
 
 TEST_CASE("the old data are not started after a failed method has changed their tablespace") {

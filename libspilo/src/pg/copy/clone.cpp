@@ -15,6 +15,16 @@
 namespace spilo::pg {
 using namespace std::chrono_literals;
 
+namespace {
+
+// After a change of the major version, the old data are no longer in the data directory.
+std::string place_of_old_data(const Places& places, const std::string& data_dir) {
+  const auto aside = places.other_version_dir();
+  return !exists(data_dir + "/base") && exists(aside + "/base") ? aside : data_dir;
+}
+
+}  // namespace
+
 // A killed server leaves 1 MB of shared memory and more behind, and a container has only 64 MB of
 // it. PostgreSQL removes it when it starts in the same directory again. Before the directory is
 // replaced, PostgreSQL therefore only checks its settings there, as initdb lets it do. This reads
@@ -45,15 +55,16 @@ Async<void> PgController::Impl::has_room_for_copy(ha::Upstream upstream) {
   const bool known = ::statvfs(parent_of(places.new_dir()).c_str(), &disk) == 0;
   const auto room = static_cast<std::uint64_t>(disk.f_bavail) * disk.f_frsize;
   if (size.has_error() || !known || room >= *size) co_return Result<void>{};
+  const auto old_data = place_of_old_data(places, options.data_dir);
   co_return Error(
       errc::unavailable,
       fmt::format("the disk has no room for a second copy of the data: {} MB are needed beside {}, "
                   "and {} are free. The old data are kept until a new copy is complete. To give "
                   "them up, stop this agent, empty {}, and start the agent",
                   *size >> 20,
-                  options.data_dir,
+                  old_data,
                   room >> 20,
-                  options.data_dir));
+                  old_data));
 }
 
 // Returns the methods in the order in which they are tried. Fails if the disk has no room for the copy.
@@ -73,7 +84,8 @@ Async<std::vector<DirectoryMethod>> PgController::Impl::choose_copy_methods(ha::
   const bool usable = !data.mixed_files() && read_control_file(options.data_dir).has_value();
   // A file system that compresses files needs less room than the size of the data. So check the room
   // only after a copy has filled the disk. An operator may have made room since.
-  bool checks_room = copy_filled_disk && !task.force && exists(options.data_dir + "/base") &&
+  bool checks_room = copy_filled_disk && !task.force &&
+                     exists(place_of_old_data(places, options.data_dir) + "/base") &&
                      std::ranges::none_of(methods, &DirectoryMethod::keep_data);
   if (task.only_copy && usable &&
       std::erase_if(methods, [](const DirectoryMethod& one) { return one.keep_data; }) > 0) {
