@@ -141,7 +141,7 @@ static bool has_replayed(StringInfo in) {
   const XLogRecPtr own_position = visible_position(&own_timeline, false);
   ListCell* cell;
 
-  // An upgrade keeps all commits, and begins again with timeline 1.
+  // An upgrade keeps all commits. A rollback gives up those of the newer version.
   if (major != PG_VERSION_NUM / 10000) return major < PG_VERSION_NUM / 10000;
   if (timeline == own_timeline) return position <= own_position;
   foreach (cell, readTimeLineHistory(own_timeline)) {

@@ -102,11 +102,15 @@ def judge(
     )
 
     noticed = float(options.noticed.read_text())
+    # A read session may have seen the commits that a rollback gives up.
+    may_close = readers if rolled_back else []
+    if noticed or options.sessions_end:
+        may_close = writers + readers
     problems = [
         f"{client.address}, at {began:.3f}: {text}"
         for client in writers + readers
         for began, text in client.errors
-        if began > noticed and not (client.has_session and (noticed or options.sessions_end))
+        if began > noticed and not (client.has_session and client in may_close)
     ]
     if any(client.wrong for client in writers + readers):
         problems.append("a session has lost its state")

@@ -317,7 +317,8 @@ std::string loss_of_rollback(const Record& record, const ClusterView& view) {
   auto out = fmt::format(
       "A rollback gives up every commit of PostgreSQL {}: all from {} until its primary has "
       "stopped. So far these are {} kB of WAL, from {} to {}. All earlier commits stay.\n"
-      "{} then leads with PostgreSQL {}, and the other members get a base backup.",
+      "{} then leads with PostgreSQL {}, and the other members get a base backup. Their disks need "
+      "room for it beside their present data.",
       record.to,
       codec::dump_wall_time(start == record.steps.end() ? WallTime{} : start->began),
       (to_int(last) - to_int(first)) / 1024,
@@ -326,7 +327,7 @@ std::string loss_of_rollback(const Record& record, const ClusterView& view) {
       record.kept.str(),
       record.from);
   if (view.config && view.config->synchronous_mode && view.config->synchronous_mode_strict)
-    out += " In strict synchronous mode, commits wait until the first of them streams.";
+    out += " In strict synchronous mode, commits wait until the first replica streams.";
   return out;
 }
 
