@@ -19,6 +19,7 @@ scenario_upgrade_kept() {
   need "list shows the choice" soon is_kept "$OTHER"
   check "doctor shows it" doctor_names upgrade-open
   check "the kept member holds no WAL back" soon has_no_slot "$OLD" "$OTHER"
+  check "it can't be removed" ctl_says 3 remove-member "$OTHER" --force
   kill_all_of "$OTHER"
   need "its key expires" soon eval '! is_kept "$OTHER"'
   check "a rollback needs it" ctl_says 3 upgrade --rollback --force
@@ -50,15 +51,19 @@ scenario_upgrade_kept() {
 }
 
 scenario_backup_rollback() {
-  local first
+  local first early
   [ -z "$WORK" ] || end_cluster
   WORK=$(mktemp -d "${TMPDIR:-/tmp}/spilo-cluster-XXXXXX")
   link_programs "$WORK/pg" "$FROM"
   link_programs "$WORK/pg" "$TO"
   PG_BIN=$WORK/pg/$FROM/bin
   backup_cluster
+  drop_table n1 100
+  early=$MOMENT
   upgrade_succeeds --keep n2 --force
   need "the upgraded data get a backup" soon has_backups ".version == \"$TO\""
+  check "a restore of the cluster waits for the kept member's agent" \
+    backup_refuses "members run: n1, n2" n2 restore-cluster --force
   first=$(backup_on n1 list --json | jq -c 'map(.label)')
   rolls_back
   need "the old version gets a new backup" \
@@ -66,6 +71,7 @@ scenario_backup_rollback() {
   need "n1 streams" soon replicas_stream
   drop_table n2 200
   table_comes_back "$MOMENT" 200
+  table_comes_back "$early" 100
   check "the archive works" backup_on n2 pgbackrest check
   backup_cluster_ends
 }
