@@ -32,7 +32,7 @@ std::string reason_to_keep(const PublicStatus& status, const NodeName& name) {
            "`spiloctl list` shows that";
   if (const auto record = upgrade::parse_record(view.upgrade);
       record.has_way_back() && record.kept == name)
-    return "it keeps the old version's data for a rollback. Run `spiloctl upgrade --finalize`";
+    return "it is kept as the way back from an upgrade. Run `spiloctl upgrade --finalize` first";
   for (const auto& other : view.members)
     if (other.name != name && codec::slot_name(other.name) == slot)
       return fmt::format("the member {} has the same slot", other.name.str());
