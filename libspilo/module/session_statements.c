@@ -4,6 +4,11 @@
 #include "module.h"
 
 #include "access/htup_details.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_type.h"
 #include "commands/prepare.h"
 #include "executor/executor.h"
 #include "libpq/pqformat.h"
@@ -13,7 +18,9 @@
 #include "session.h"
 #include "tcop/tcopprot.h"
 #include "tcop/utility.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 
@@ -31,6 +38,8 @@ typedef struct {
   const char* name;  // NULL for PART_PARSED
   int encoding;      // of the name
   bool from_sql, standard_strings;
+  char* types;  // the end of its entry: parameters and columns
+  int types_length;
   int length;  // of its entry
 } Statement;
 
@@ -56,6 +65,81 @@ static void on_drop(void* argument) {
   put_entry(&dropped, statement->part, statement->id, "", 0);
 }
 
+// pg_upgrade changes the OID of each collation that is not built in, and of each type that initdb
+// has made, as in information_schema. `cache` is TYPEOID or COLLOID.
+static bool needs_name(int cache, Oid oid) {
+  return oid >= FirstGenbkiObjectId && (cache == COLLOID || oid < FirstNormalObjectId);
+}
+
+static void put_object(StringInfo out, int cache, Oid oid) {
+  HeapTuple row;
+  const char *schema = NULL, *name = "";
+
+  pq_sendint32(out, oid);
+  if (!needs_name(cache, oid)) return;
+  // A failed transaction can still prepare its ROLLBACK.
+  row = IsTransactionState() ? SearchSysCache1(cache, ObjectIdGetDatum(oid)) : NULL;
+  if (row != NULL && cache == COLLOID) {
+    schema = get_namespace_name(((Form_pg_collation)GETSTRUCT(row))->collnamespace);
+    name = NameStr(((Form_pg_collation)GETSTRUCT(row))->collname);
+  } else if (row != NULL) {
+    schema = get_namespace_name(((Form_pg_type)GETSTRUCT(row))->typnamespace);
+    name = NameStr(((Form_pg_type)GETSTRUCT(row))->typname);
+  }
+  put_text(out, schema == NULL ? "" : schema);
+  put_text(out, name);
+  if (row != NULL) ReleaseSysCache(row);
+}
+
+static Oid find_collation(Datum name, int encoding, Datum schema) {
+  return GetSysCacheOid3(
+      COLLNAMEENCNSP, Anum_pg_collation_oid, name, Int32GetDatum(encoding), schema);
+}
+
+// An object that has been renamed keeps its OID.
+static Oid get_object(StringInfo in, int cache) {
+  const Oid oid = pq_getmsgint(in, 4);
+  NameData schema_name, object_name;
+  Datum schema, name = NameGetDatum(&object_name);
+  Oid found;
+
+  if (!needs_name(cache, oid)) return oid;
+  namestrcpy(&schema_name, get_text(in));
+  namestrcpy(&object_name, get_text(in));
+  schema = ObjectIdGetDatum(get_namespace_oid(NameStr(schema_name), true));
+  if (cache == TYPEOID) {
+    found = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, name, schema);
+  } else {
+    found = find_collation(name, GetDatabaseEncoding(), schema);
+    if (!OidIsValid(found)) found = find_collation(name, -1, schema);
+  }
+  return OidIsValid(found) ? found : oid;
+}
+
+// This can't wait for the report, which may have no transaction.
+static void note_types(Statement* statement) {
+  const CachedPlanSource* source = statement->source;
+  TupleDesc columns = source->resultDesc;
+  StringInfoData out;
+
+  initStringInfo(&out);
+  pq_sendint32(&out, source->num_params);
+  for (int at = 0; at < source->num_params; at++)
+    put_object(&out, TYPEOID, source->param_types[at]);
+  pq_sendbyte(&out, columns != NULL);
+  for (int at = 0; columns != NULL && at < columns->natts; at++) {
+    const FormData_pg_attribute* column = TupleDescAttr(columns, at);
+    put_text(&out, NameStr(column->attname));
+    put_object(&out, TYPEOID, column->atttypid);
+    pq_sendint32(&out, column->atttypmod);
+    put_object(&out, COLLOID, column->attcollation);
+  }
+
+  statement->types = memcpy(MemoryContextAlloc(source->context, out.len), out.data, out.len);
+  statement->types_length = out.len;
+  pfree(out.data);
+}
+
 static Statement* follow(CachedPlanSource* source, const char* name, bool from_sql) {
   Statement* statement = MemoryContextAllocZero(source->context, sizeof *statement);
   if (dropped.data == NULL) {
@@ -74,6 +158,7 @@ static Statement* follow(CachedPlanSource* source, const char* name, bool from_s
   // The setting has no effect on a text without a backslash.
   statement->standard_strings =
       strchr(source->query_string, '\\') == NULL || has_standard_strings();
+  note_types(statement);
 
   statement->on_drop.func = on_drop;
   statement->on_drop.arg = statement;
@@ -122,7 +207,6 @@ bool statements_have_changed(void) {
 
 static void describe(const Statement* statement, StringInfo out) {
   const CachedPlanSource* source = statement->source;
-  TupleDesc columns = source->resultDesc;
 
   if (statement->name != NULL) put_text(out, statement->name);
   put_text(out, source->query_string);
@@ -130,17 +214,7 @@ static void describe(const Statement* statement, StringInfo out) {
   pq_sendbyte(out, statement->from_sql);
   pq_sendbyte(out, statement->standard_strings);
   pq_sendint32(out, statement->from_sql ? source->raw_parse_tree->stmt_location : 0);
-
-  pq_sendint32(out, source->num_params);
-  for (int at = 0; at < source->num_params; at++) pq_sendint32(out, source->param_types[at]);
-  pq_sendbyte(out, columns != NULL);
-  for (int at = 0; columns != NULL && at < columns->natts; at++) {
-    const FormData_pg_attribute* column = TupleDescAttr(columns, at);
-    put_text(out, NameStr(column->attname));
-    pq_sendint32(out, column->atttypid);
-    pq_sendint32(out, column->atttypmod);
-    pq_sendint32(out, column->attcollation);
-  }
+  appendBinaryStringInfo(out, statement->types, statement->types_length);
 }
 
 void report_statements(StringInfo report) {
@@ -202,9 +276,9 @@ static TupleDesc get_columns(StringInfo in) {
   if (pq_getmsgbyte(in) == 0) return NULL;
   while (in->cursor < in->len && list_length(targets) < MaxTupleAttributeNumber) {
     char* name = pstrdup(get_text(in));
-    const Oid type = pq_getmsgint(in, 4);
+    const Oid type = get_object(in, TYPEOID);
     const int32 modifier = (int32)pq_getmsgint(in, 4);
-    const Oid collation = pq_getmsgint(in, 4);
+    const Oid collation = get_object(in, COLLOID);
     // If the type has been dropped, only the use of this statement fails.
     const bool exists = SearchSysCacheExists1(TYPEOID, ObjectIdGetDatum(type));
     Var* column = makeVar(1, 1, exists ? type : UNKNOWNOID, modifier, collation, 0);
@@ -222,7 +296,7 @@ static void fill(CachedPlanSource* source, const char* text, RawStmt* raw, Strin
   TupleDesc columns;
   MemoryContext context;
 
-  for (uint32 at = 0; at < count; at++) types[at] = pq_getmsgint(in, 4);
+  for (uint32 at = 0; at < count; at++) types[at] = get_object(in, TYPEOID);
   columns = get_columns(in);
   // The server never analyses such a statement again, and so never checks its columns. Those of FETCH
   // and EXECUTE depend on other objects, and only describe the statement.
@@ -263,6 +337,7 @@ void restore_statement(StringInfo in) {
   if (name[0] == '\0') {
     fill(newest->source, text, raw, in);
     newest->standard_strings = standard_strings;
+    note_types(newest);
     return;
   }
 

@@ -148,6 +148,22 @@ def defaults_of_the_login_stay() -> None:
     expect(session.ask("RESET ALL; " + ask), before.replace("6MB", "5MB"))
 
 
+def statements_survive_new_oids() -> None:
+    """pg_upgrade changes the OIDs of collations, and of the types in information_schema."""
+    word = "information_schema.sql_identifier"
+    sql = f"SELECT $1::{word}, 'b' COLLATE ucs_basic, 'c' COLLATE traps.own"
+    boss = direct(user="boss")
+    expect(boss.ask('CREATE COLLATION traps.own FROM "C"'), "")
+    session = prepared([parse("s", sql) + parse("", sql)])
+    oids = boss.ask(f"SELECT '{word}'::regtype::oid, 'traps.own'::regcollation::oid")
+    for oid in map(int, oids.split("|")):
+        for key, value in session.parts.items():
+            session.parts[key] = value.replace(struct.pack("!i", oid), struct.pack("!i", oid + 1))
+    for _ in range(2):
+        session.move()
+    expect(session.ask(execute("s", "a") + execute("", "a")), "a|b|c,a|b|c")
+
+
 def reports_are_few_and_private() -> None:
     client = direct()
     client.send(parse("s", "SELECT enter('a', 'b')") + execute("s") + SYNC)
@@ -235,6 +251,7 @@ def random_sessions_are_equal() -> None:
 for check in (
     states_move_or_are_named,
     defaults_of_the_login_stay,
+    statements_survive_new_oids,
     reports_are_few_and_private,
     restores_have_no_privilege,
     positions_have_timelines,
