@@ -103,7 +103,8 @@ std::vector<Entry> changes_between(const Settings& before, const Settings& after
   std::vector<std::string> changed;
   for (const auto& name : names)
     if (value_in(before, name) != value_in(after, name)) changed.push_back(name);
-  std::ranges::stable_partition(changed, [](auto& name) { return name.find('.') == name.npos; });
+  std::stable_partition(
+      changed.begin(), changed.end(), [](auto& name) { return name.find('.') == name.npos; });
   if (changed.size() > entries_of_one_write_max) {
     const auto rest = changed.size() - entries_of_one_write_max + 1;
     changed.resize(entries_of_one_write_max);
