@@ -36,9 +36,10 @@ Report remove_member(Cluster& cluster, const ClusterView& view, const std::strin
                            name));
 
   std::string path = "/members/";
-  for (const unsigned char letter : name)
-    path += std::isalnum(letter) != 0 ? std::string(1, static_cast<char>(letter))
-                                      : fmt::format("%{:02X}", letter);
+  for (const char letter : name) {
+    const auto byte = static_cast<unsigned char>(letter);
+    path += std::isalnum(byte) != 0 ? std::string(1, letter) : fmt::format("%{:02X}", byte);
+  }
   const Duration limit = 20s + 3 * (view.config ? view.config->timing : Timing{}).loop_wait;
   const auto answer =
       answer_of_member(ask_member(cluster, *leader, "DELETE", path.c_str(), {}, limit));
