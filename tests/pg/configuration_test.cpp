@@ -105,7 +105,7 @@ TEST_CASE("a server starts even if PostgreSQL refuses a part of its configuratio
   Bench bench;
   Node a(bench, "n1");
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  const auto kept = a.options.data_dir + "/spilo.accepted.json";
+  const auto kept = a.options.data_dir + "/spilo.accepted.pg_hba";  // follows the parameters
   REQUIRE(a.observe_until([&](const NodeView&) { return std::filesystem::exists(kept); }));
   const auto problem = [&](const std::string& text) {
     return a.observe_until([&](const NodeView& view) {
