@@ -20,7 +20,6 @@ scenario_upgrade_kept() {
   check "doctor shows it" doctor_names upgrade-open
   check "remove-member refuses it" ctl_says 3 remove-member "$OTHER" --force
   check "the kept member holds no WAL back" soon has_no_slot "$OLD" "$OTHER"
-  check "it can't be removed" ctl_says 3 remove-member "$OTHER" --force
   kill_all_of "$OTHER"
   need "its key expires" soon eval '! is_kept "$OTHER"'
   check "a rollback needs it" ctl_says 3 upgrade --rollback --force
