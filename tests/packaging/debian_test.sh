@@ -89,7 +89,8 @@ if [ "$(id -u)" = 0 ]; then as_user=(setpriv --reuid=postgres --regid=postgres -
 # In a container, an unprivileged user often cannot become root in a namespace of its own. Then use sudo.
 "${as_root[@]}" true 2>/dev/null || { as_root=(sudo -n) && "${as_root[@]}" true; } || exit 77
 install_package() {
-  PATH=$PATH:/usr/sbin:/sbin "${as_root[@]}" dpkg --root="$root" --force-depends --install "$1" >"$work/dpkg.log" 2>&1 || die "dpkg failed"
+  PATH=$PATH:/usr/sbin:/sbin "${as_root[@]}" dpkg --root="$root" --force-depends --force-script-chrootless \
+    --install "$1" >"$work/dpkg.log" 2>&1 || die "dpkg failed"
 }
 install_package "$package"
 

@@ -324,7 +324,8 @@ step_power_loss() {
   healthy
 }
 
-has_rebooted() { has_booted "$1" && [ "$(systemd_of "$1")" != "${before[$1]}" ]; }
+# Enters no machine that shuts down. systemd stops all processes there, and nsenter would stop, too.
+has_rebooted() { [ "$(systemd_of "$1")" != "${before[$1]}" ] && has_booted "$1"; }
 reboot_machines() { # reboot_machines N…: all at once
   local -a before
   local n
