@@ -107,7 +107,7 @@ TEST_CASE("new cluster: its data are set aside only if no client can have commit
   // The public server commits, and ends before the agent has seen it ready.
   node.options.pg_hba.clear();
   node.options.bin_name["postgres"] = stand_in(bench, "postgres", R"(case "$*" in
-  *--archive_mode=off | *' -C '*) ;;
+  *--archive_mode=off* | *' -C '*) ;;
   -D*--listen_addresses=*) echo 'CREATE TABLE t ()' | $real --single -D "$2" postgres; exit 1 ;;
 esac
 exec $real "$@"
