@@ -35,6 +35,7 @@ TEST_CASE("doctor: why silence_timeout is not armed") {
   view.config = parse_dynamic_config(
       *json::parse(R"({"silence_timeout": "500ms", "synchronous_mode": "quorum"})"));
   view.members.assign(3, Member{.can_fence = true});
+  view.sync.gated = true;
   view.sync.voters = {NodeName("n2")};
   const auto finds = [&](const char* result, std::string_view cause) {
     auto answer = json::Value::object().set("findings", json::Value::array());

@@ -47,7 +47,7 @@ class Client {
     account.set("host", "127.0.0.1").set("port", std::to_string(node.options.port));
     account.set("user", node.options.superuser.username);
     account.set("password", node.options.superuser.password).set("dbname", "postgres");
-    account.set("application_name", "client");
+    account.set("application_name", "client").set("options", "-c spilo.internal=on");
     connection_ = *run(bench.io, pg::Connection::open(bench.clock, account, soon()));
   }
   void commit() {

@@ -345,7 +345,6 @@ void keep_sync(Plan& plan) {
     plan.memory.sync_floor_after = plan.now;
     return write_voters(plan, still);
   }
-  if (data::led_by_us(plan, now).gated != stored.gated) return write_voters(plan, now);
   // Record the new name of a voter that was renamed only in case or after 63 bytes. The checks of a
   // voter's data and connections look for the member's exact name.
   Voters renamed{{}, now.quorum};
@@ -354,7 +353,10 @@ void keep_sync(Plan& plan) {
     renamed.names.insert(member != nullptr ? member->name : name);
   }
   if (renamed.names != now.names) return write_voters(plan, renamed);
+  const auto steps = plan.effects.size();
   choose_sync_standbys(plan, now, names);
+  const bool rests = plan.effects.size() == steps;
+  if (rests && data::led_by_us(plan, now).gated != stored.gated) write_voters(plan, now);
 }
 
 // The `sync` of a restored store names standbys that may lack later commits. A standby that has
