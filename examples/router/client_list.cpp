@@ -32,7 +32,7 @@ ClientLocks locks_of_clients(const Endpoint& server) {
   return all;
 }
 
-ListedClient::~ListedClient() {
+void ListedClient::clear() {
   const std::lock_guard lock(client_list().mutex);
   client_list().entries.erase(this);
 }

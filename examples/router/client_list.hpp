@@ -20,10 +20,11 @@ class ListedClient {
   ListedClient() = default;
   ListedClient(const ListedClient&) = delete;
   ListedClient& operator=(const ListedClient&) = delete;
-  ~ListedClient();
+  ~ListedClient() { clear(); }
 
   // `process` on `server` serves the client at the other end of `socket`.
   void set(const Endpoint& server, int process, int socket);
+  void clear();
 };
 
 }  // namespace router

@@ -138,6 +138,11 @@ std::string Journal::metrics(std::vector<Pooler>& poolers,
 
   out.begin("sessions_moved_total", "Sessions that have gone on with another server connection.");
   for (const auto& [service, port] : counts.ports) out.add("port", name_of(service), port.moved);
+  out.begin("sessions_sleeping", "Idle sessions that have given up their server connection.");
+  for (const auto& [service, port] : counts.ports) out.add("port", name_of(service), port.sleeping);
+  out.begin("interrupted_requests_total", "Requests that have lost their server, by outcome.");
+  for (std::size_t outcome = 0; outcome < counts.interrupted.size(); ++outcome)
+    out.add("outcome", counts.outcome_labels.at(outcome), counts.interrupted.at(outcome));
   out.begin("sessions_closed_total", "Sessions that the router has closed instead of moving them.");
   for (std::size_t reason = 0; reason < counts.closed.size(); ++reason)
     out.add("reason", proxy::reason_texts.at(reason).label, counts.closed.at(reason));

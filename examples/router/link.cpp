@@ -23,6 +23,7 @@ constexpr const char* is_trusted =
 constexpr const char* and_state =
     ", pg_is_in_recovery(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() "
     "ELSE pg_current_wal_flush_lsn() END - '0/0'";
+constexpr const char* server_start = "encode(timestamptz_send(pg_postmaster_start_time()), 'hex')";
 constexpr const char* digest_of_logins =
     "SELECT sha256(textsend(concat(array_agg(l ORDER BY username)))) FROM ({}) l";
 constexpr const char* admitted_logins = "SELECT username, secret FROM spilo.logins()";
@@ -242,11 +243,13 @@ class Link::Observer {
     std::optional<std::int64_t> earlier;
     report_.connection_limit =
         std::atol(session.query(proxy::connection_limit_sql).at(0).at(0).c_str());
-    const auto question = fmt::format("SELECT {}{}, {}, {}",
+    const auto question = fmt::format("SELECT {}{}, {}, {}, ({}), {}",
                                       is_lock_free(Lock::hold),
                                       and_state,
                                       is_lock_free(Lock::survey),
-                                      is_lock_free(Lock::clients));
+                                      is_lock_free(Lock::clients),
+                                      proxy::connections_sql,
+                                      server_start);
     while (!orders_.closed) {
       show_work(restores(), session);
       refresh_logins(session);
@@ -273,6 +276,9 @@ class Link::Observer {
       const std::int64_t position = std::atoll(row.at(2).c_str());
       report_.seen.position = orders_.member.leads() ? earlier.value_or(position) : position;
       earlier = position;
+      report_.start = row.at(6);
+      report_.free_connections = report_.connection_limit - std::atol(row.at(5).c_str());
+      if (report_.free_connections < report_.reserve()) ++report_.shortages;
       publish(standby ? Status::standby : active ? Status::primary : Status::resuming);
 
       const bool promoting = standby && orders_.member.part == Member::Part::leader;
@@ -493,7 +499,7 @@ class Link::Observer {
     if (changed || draining || before.seen.hold_limit != report_.seen.hold_limit ||
         before.others_restore != report_.others_restore || before.logins != report_.logins ||
         before.resumption != report_.resumption || before.survey != report_.survey ||
-        before.role_question != report_.role_question)
+        before.role_question != report_.role_question || before.shortages != report_.shortages)
       shared_->on_change();
   }
 

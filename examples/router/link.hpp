@@ -4,6 +4,7 @@
 // Each link has a thread, so a silent server or a slow DNS lookup delays nothing else.
 #pragma once
 
+#include <algorithm>
 #include <functional>
 #include <memory>
 
@@ -19,7 +20,11 @@ class Link {
     Observation seen;
     Endpoints addresses;  // of the server's host name
     Time answered{};
-    long connection_limit = 0;             // for roles that are not superusers; 0: unknown
+    long connection_limit = 0;  // for roles that are not superusers; 0: unknown
+    long free_connections = 0;
+    long shortages = 0;  // counts the observations with fewer free ones than reserve()
+    long reserve() const { return std::clamp(connection_limit / 10, 1L, 16L); }
+    std::string start;                     // of the server that has reached seen.position
     int hold = 0;                          // counts the holds
     std::shared_ptr<const Logins> logins;  // only from the leader
     long role_question = 0;                // the last one before `logins` was read

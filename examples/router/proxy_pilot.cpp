@@ -10,7 +10,13 @@ namespace {
 using Door = proxy::Plan::Door;
 
 proxy::Upstream upstream_of(const Link::Report& report, bool alive) {
-  proxy::Upstream server{report.address, alive};
+  proxy::Upstream server{.address = report.address,
+                         .alive = alive,
+                         .start = report.start,
+                         .position = static_cast<std::uint64_t>(report.seen.position),
+                         .free = report.free_connections,
+                         .reserve = report.reserve(),
+                         .shortages = report.shortages};
   if (!report.addresses.empty() && !report.addresses.contains(server.address))
     server.address = *report.addresses.begin();
   if (report.seen.status == Observation::Status::primary) server.survey = report.survey;

@@ -44,7 +44,7 @@ constexpr Key router_keys[] = {
     {"cafile", "", "CA certificate; each client then needs a certificate"},
     {"pool_size", "20", "transaction mode: connections for each role and database"},
     {"session_pool_size", "", "the same for the session ports; default: max_clients"},
-    {"max_clients", "1000", "client connections for each port"},
+    {"max_clients", "10000", "client connections for each port"},
     {"max_lag", "16MB", "a replica that lacks more WAL gets no reads"},
     {"max_lag_time", "10", "seconds; a replica that is further behind gets no reads"},
     {"failover_timeout", "60", "seconds for which clients wait for a primary"},

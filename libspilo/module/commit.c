@@ -2,14 +2,13 @@
 // that commit as a success, and a failover could lose it.
 #include "module.h"
 
-#include <signal.h>
-
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "executor/executor.h"
 #include "miscadmin.h"
 #include "replication/syncrep.h"
 #include "tcop/utility.h"
+#include "utils/guc.h"
 
 static ExecutorStart_hook_type previous_start;
 static ProcessUtility_hook_type previous_utility;
@@ -22,16 +21,12 @@ static TimestampTz cancelled_request;
 
 // The agent ends a wait with a queued SIGINT when commits need no standby any more.
 static void on_signal(int number, siginfo_t* info, void* context) {
-  const struct sigaction* previous = number == SIGINT ? &previous_cancel : &previous_terminate;
   if (committing && number == SIGINT && info->si_code != SI_QUEUE) {
     cancelled = true;
     return;
   }
 
-  if (previous->sa_flags & SA_SIGINFO)
-    previous->sa_sigaction(number, info, context);
-  else
-    previous->sa_handler(number);
+  call_handler(number == SIGINT ? &previous_cancel : &previous_terminate, number, info, context);
 
   // The rows become visible before on_transaction() hears of the commit.
   if (committing && ProcDiePending && !terminated) {
@@ -40,21 +35,11 @@ static void on_signal(int number, siginfo_t* info, void* context) {
   }
 }
 
-static void intercept(int number, struct sigaction* previous) {
-  sigaction(number, NULL, previous);
-  if (previous->sa_handler == SIG_IGN || previous->sa_handler == SIG_DFL) return;
-  struct sigaction action = *previous;
-  action.sa_sigaction = on_signal;
-  action.sa_flags |= SA_SIGINFO;
-  sigaction(number, &action, NULL);
-}
-
 static void begin_commit(void) {
-  // A process sets its own handlers after the fork, so they can't be wrapped earlier.
   static bool intercepts;
   if (!intercepts) {
-    intercept(SIGINT, &previous_cancel);
-    intercept(SIGTERM, &previous_terminate);
+    intercept_signal(SIGINT, on_signal, &previous_cancel);
+    intercept_signal(SIGTERM, on_signal, &previous_terminate);
     intercepts = true;
   }
   commit_began = lease_clock();
@@ -89,8 +74,7 @@ void defer_cancel(void) {
   QueryCancelPending = false;
 }
 
-// Cancels the next statement of a request whose commit has outlasted a cancel request.
-static void begin_statement(void) {
+void resume_cancel(void) {
   if (cancelled_request == 0) return;
   if (cancelled_request == GetCurrentStatementStartTimestamp()) raise(SIGINT);
   cancelled_request = 0;
@@ -114,7 +98,7 @@ static void on_transaction(XactEvent event, void* unused) {
 }
 
 static void on_start(QueryDesc* query, int flags) {
-  begin_statement();
+  resume_cancel();
   (previous_start ? previous_start : standard_ExecutorStart)(query, flags);
 }
 
@@ -140,7 +124,7 @@ static void run_utility(UTILITY_PARAMETERS) {
 
 static void on_utility(UTILITY_PARAMETERS) {
   const bool commits = ends_prepared_transaction(plan->utilityStmt);
-  begin_statement();
+  resume_cancel();
   if (commits) {
     begin_commit();
     CHECK_FOR_INTERRUPTS();
@@ -159,6 +143,20 @@ bool await_standbys(XLogRecPtr end) {
   RESUME_INTERRUPTS();
   finish_commit(InvalidXLogRecPtr);
   return !ProcDiePending;
+}
+
+void secure_wal(XLogRecPtr end) {
+  const int level = NewGUCNestLevel();
+  set_config_option(
+      "synchronous_commit", "on", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, ERROR, false);
+  XLogFlush(end);
+  const bool confirmed = await_standbys(end);
+  AtEOXact_GUC(true, level);
+  if (!confirmed) ereport(FATAL, errcode(ERRCODE_ADMIN_SHUTDOWN), errmsg("terminating connection"));
+}
+
+bool runs_utility(void) {
+  return running_utilities > 0;
 }
 
 void commit_init(void) {

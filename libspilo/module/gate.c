@@ -80,14 +80,6 @@ static bool await_lease(Interrupts interrupts) {
   return true;
 }
 
-// Returns a field of an error or a notice. Empty: the message lacks it.
-static const char* field_of(const char* body, size_t length, char name) {
-  // PostgreSQL 13 still speaks protocol 2, whose messages have no final empty field.
-  for (const char* end = body + length; body < end && *body != '\0'; body += strlen(body) + 1)
-    if (*body == name) return body + 1;
-  return "";
-}
-
 // Class 57 has the cancellations, and the warnings about the end of the server.
 static bool tells_of_data(const char* error, size_t length) {
   const char* severity = field_of(error, length, 'V');

@@ -20,6 +20,7 @@
 #include "storage/spin.h"
 #include "tcop/utility.h"
 #include "utils/guc.h"
+#include "utils/timestamp.h"
 
 // An empty WAL record that asks the standbys for a confirmation.
 typedef struct Probe {
@@ -30,6 +31,7 @@ typedef struct Probe {
 // Writers hold `lock`. A reader of one volatile field needs no lock on a 64-bit CPU.
 typedef struct Lease {
   slock_t lock;
+  int64 born;  // when the server has started, or restarted after a crash
   volatile bool open;
   int64 command;                    // the number of the agent's latest command
   volatile int64 proven;            // the latest S
@@ -59,6 +61,10 @@ XLogRecPtr end_of_flushed_wal(void) {
 
 XLogRecPtr end_of_confirmed_wal(void) {
   return *(volatile XLogRecPtr*)&WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
+}
+
+int64 start_of_run(void) {
+  return lease->born;
 }
 
 bool gate_is_open(void) {
@@ -197,7 +203,7 @@ static void attach_memory(void) {
   LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
   lease = ShmemInitStruct("spilo lease", sizeof(Lease), &found);
   if (!found) {
-    *lease = (Lease){.proven = NEVER, .asked = NEVER};
+    *lease = (Lease){.born = GetCurrentTimestamp(), .proven = NEVER, .asked = NEVER};
     SpinLockInit(&lease->lock);
     pg_atomic_init_u32(&lease->ending_commits, 0);
   }

@@ -18,9 +18,31 @@ int send_message(char type, const char* body, size_t length) {
   return previous_methods->putmessage(type, body, length);
 }
 
+const char* field_of(const char* body, size_t length, char name) {
+  // PostgreSQL 13 still speaks protocol 2, whose messages have no final empty field.
+  for (const char* end = body + length; body < end && *body != '\0'; body += strlen(body) + 1)
+    if (*body == name) return body + 1;
+  return "";
+}
+
+void intercept_signal(int number, SignalHandler handler, struct sigaction* previous) {
+  sigaction(number, NULL, previous);
+  if (previous->sa_handler == SIG_IGN || previous->sa_handler == SIG_DFL) return;
+  struct sigaction action = *previous;
+  action.sa_sigaction = handler;
+  action.sa_flags |= SA_SIGINFO;
+  sigaction(number, &action, NULL);
+}
+
+void call_handler(const struct sigaction* of, int number, siginfo_t* info, void* context) {
+  if (of->sa_flags & SA_SIGINFO)
+    of->sa_sigaction(number, info, context);
+  else
+    of->sa_handler(number);
+}
+
 static int put_message(char type, const char* body, size_t length) {
-  if (!gate_admits(type, body, length)) return 0;
-  session_before_message(type, body, length);
+  if (!gate_admits(type, body, length) || !session_admits(type, body, length)) return 0;
   return send_message(type, body, length);
 }
 

@@ -3,6 +3,8 @@
 
 #include "postgres.h"
 
+#include <signal.h>
+
 #include "access/xlogdefs.h"
 
 // The parameters of ProcessUtility_hook, and the same as arguments.
@@ -33,6 +35,12 @@ extern void load_configured_libraries(void);
 // ---- module.c
 // Sends a message to the client, past the gate and the session's reports.
 extern int send_message(char type, const char* body, size_t length);
+// Returns a field of an error or a notice. Empty: the message lacks it.
+extern const char* field_of(const char* body, size_t length, char name);
+// Puts a handler before that of the process, if it has one. A process sets its own after the fork.
+typedef void (*SignalHandler)(int number, siginfo_t* info, void* context);
+extern void intercept_signal(int number, SignalHandler handler, struct sigaction* previous);
+extern void call_handler(const struct sigaction* of, int number, siginfo_t* info, void* context);
 
 // ---- commit.c
 // Waits as a commit does until the standbys have the WAL up to `end`. Returns false if the process
@@ -40,6 +48,11 @@ extern int send_message(char type, const char* body, size_t length);
 extern bool await_standbys(XLogRecPtr end);
 // Leaves a pending cancel request to the next statement of this request, if there is one.
 extern void defer_cancel(void);
+// Raises the error of a cancel request that a wait for the standbys has deferred.
+extern void resume_cancel(void);
+// Flushes the WAL up to `end` and waits for the standbys, whatever synchronous_commit says.
+extern void secure_wal(XLogRecPtr end);
+extern bool runs_utility(void);
 
 // ---- lease.c
 // How long a confirmation of the standbys lets this server answer, in nanoseconds. A successor
@@ -48,6 +61,8 @@ extern void defer_cancel(void);
 #define NEVER (-LEASE_LENGTH)  // a time from which no lease lasts
 // The clock of the lease. It goes on while the machine is suspended.
 extern int64 lease_clock(void);
+// Unlike the start time of the postmaster, this one changes in a restart after a crash.
+extern int64 start_of_run(void);
 extern XLogRecPtr end_of_flushed_wal(void);
 extern XLogRecPtr end_of_confirmed_wal(void);
 // Whether the agent has recorded that no successor can be elected before the leader's lock expires.
@@ -73,5 +88,5 @@ extern bool gate_admits(char type, const char* body, size_t length);
 extern void note_confirmed_request(void);
 
 // ---- session.c
-// Sees each message before it leaves, and may send a report first.
-extern void session_before_message(char type, const char* body, size_t length);
+// Sees each message before it leaves, and may send a report first. Returns whether it is to leave.
+extern bool session_admits(char type, const char* body, size_t length);

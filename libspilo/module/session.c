@@ -3,8 +3,11 @@
 #include "module.h"
 
 #include <limits.h>
+#include <poll.h>
+#include <sys/ioctl.h>
 
 #include "access/genam.h"
+#include "access/parallel.h"
 #include "access/table.h"
 #include "access/timeline.h"
 #include "access/xact.h"
@@ -21,11 +24,14 @@
 #include "commands/async.h"
 #include "commands/defrem.h"
 #include "executor/executor.h"
+#include "libpq/libpq.h"
 #include "libpq/pqformat.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "replication/syncrep.h"
 #include "session.h"
+#include "tcop/pquery.h"
 #include "tcop/tcopprot.h"
 #include "tcop/utility.h"
 #include "utils/builtins.h"
@@ -37,13 +43,22 @@
 #include "utils/timestamp.h"
 
 #define REPORT_MESSAGE '~'
-#define REPORTS_WITH_POSITION 2
 #define RESTORE_PREFIX "--spilo restore 1 "
+
+// What a crash would mean for the session now.
+enum {
+  UNSETTLED = 1,    // it has state that no report has shown, and that a rollback would keep
+  UNCONFIRMED = 2,  // its last commit can be lost
+  UNMARKED = 4,     // its commits have no markers
+  HAS_EFFECTS = 8,  // such a session has written, or has acted outside its transaction
+};
 
 int session_reports;
 bool session_is_dirty = true;
 
 static ProcessUtility_hook_type previous_utility;
+static ExecutorStart_hook_type previous_start;
+static ExecutorFinish_hook_type previous_finish;
 static object_access_hook_type previous_access;
 
 static uint32 report_number;
@@ -56,16 +71,22 @@ static char pinned_detail[NAMEDATALEN];
 static bool has_listened, has_held_cursor, has_changed_catalogs, has_temporary_objects;
 static bool has_new_defaults = true, may_restore = true;
 static char restore_outcome;
+static StringInfo verdict;  // for the next report
+static bool has_prepared_in_sql;
+static char risks, reported_risks;
+static bool listens_anew, has_unreported_commit;  // since the last idle report
+static XLogRecPtr own_commit, reported_position;
 
 void pin_session(const char* reason, const char* detail) {
   if (pinned_by != NULL) return;
   pinned_by = reason;
   strlcpy(pinned_detail, detail, sizeof pinned_detail);
-  session_is_dirty = true;
+  unsettle_session();
 }
 
-bool session_is_pinned(void) {
-  return pinned_by != NULL;
+void unsettle_session(void) {
+  session_is_dirty = true;
+  risks |= UNSETTLED;
 }
 
 void need_catalogs(void) {
@@ -90,10 +111,14 @@ void put_entry(StringInfo report, Part part, uint64 id, const char* value, int l
   appendBinaryStringInfo(report, value, length);
 }
 
+static bool is_new(Part part, StringInfo value) {
+  return value->len != reported[part].length ||
+         (value->len > 0 && memcmp(value->data, reported[part].value, value->len) != 0);
+}
+
 // Adds the value unless the router has it already, and empties the value.
 static void put_change(StringInfo report, Part part, StringInfo value) {
-  if (value->len != reported[part].length ||
-      (value->len > 0 && memcmp(value->data, reported[part].value, value->len) != 0)) {
+  if (is_new(part, value)) {
     put_entry(report, part, 0, value->data, value->len);
     if (reported[part].value != NULL) pfree(reported[part].value);
     reported[part].value = MemoryContextAlloc(TopMemoryContext, value->len);
@@ -125,9 +150,15 @@ static XLogRecPtr visible_position(TimeLineID* timeline, bool at_most) {
   return position;
 }
 
+// The end of the commits that the next primary must have.
+static XLogRecPtr acknowledged_position(void) {
+  return SyncRepStandbyNames[0] != '\0' ? end_of_confirmed_wal() : end_of_flushed_wal();
+}
+
 static void describe_position(StringInfo out) {
   TimeLineID timeline;
-  const XLogRecPtr position = visible_position(&timeline, true);
+  XLogRecPtr position = visible_position(&timeline, true);
+  if (!(risks & UNMARKED)) position = reported_position = Max(acknowledged_position(), own_commit);
   pq_sendint32(out, PG_VERSION_NUM / 10000);
   pq_sendint32(out, timeline);
   pq_sendint64(out, position);
@@ -227,7 +258,7 @@ static void report_changes(StringInfo report, StringInfo value) {
     describe_defaults(value);
     put_change(report, PART_DEFAULTS, value);
   }
-  if (settings_may_have_changed()) {
+  if (settings_may_have_changed(true)) {
     in_settings = describe_settings(value);
     put_change(report, PART_SETTINGS, value);
   }
@@ -247,47 +278,140 @@ static void report_changes(StringInfo report, StringInfo value) {
   put_change(report, PART_OBSTACLE, value);
 
   if (IsTransactionState()) CommitTransactionCommand();
-  has_new_defaults = has_changed_catalogs = false;
+  has_new_defaults = has_changed_catalogs = has_unreported_commit = false;
   // No hook sees the message Close for a cursor.
   session_is_dirty = has_held_cursor;
 }
 
-static void send_report(void) {
+static void begin_report(StringInfo report) {
+  initStringInfo(report);
+  pq_sendint32(report, report_number);
+}
+
+static void send_report(StringInfo report) {
+  if (risks != reported_risks) put_entry(report, PART_RISKS, 0, &risks, 1);
+  reported_risks = risks;
+  report_statements(report);
+  if (report->len > (int)sizeof report_number) {
+    report_number++;
+    send_message(REPORT_MESSAGE, report->data, report->len);
+  }
+  pfree(report->data);
+}
+
+// Sends what a rollback would not undo, before the client can see its effect.
+static void report_in_request(void) {
+  StringInfoData report;
+  HOLD_INTERRUPTS();
+  begin_report(&report);
+  send_report(&report);
+  RESUME_INTERRUPTS();
+}
+
+// Waits until the router's machine has the report: the effect could otherwise outlast it.
+void announce_effects(void) {
+  int unacknowledged;
+  if ((risks & (UNMARKED | HAS_EFFECTS)) != UNMARKED) return;
+  risks |= HAS_EFFECTS;
+  report_in_request();
+  pq_flush();
+  HOLD_CANCEL_INTERRUPTS();
+  while (MyProcPort->raddr.addr.ss_family != AF_UNIX &&
+         ioctl(MyProcPort->sock, TIOCOUTQ, &unacknowledged) == 0 && unacknowledged > 0) {
+    struct pollfd socket = {.fd = MyProcPort->sock};
+    if (poll(&socket, 1, 1) > 0) ereport(FATAL, errmsg("connection to client lost"));
+    CHECK_FOR_INTERRUPTS();
+  }
+  RESUME_CANCEL_INTERRUPTS();
+  CHECK_FOR_INTERRUPTS();
+}
+
+void report_committing_state(void) {
+  Oid temporary_schema, toast_schema;
+  StringInfoData report, value;
+  if (!session_is_dirty) return;
+
+  GetTempNamespaceState(&temporary_schema, &toast_schema);
+  if (listens_anew || has_held_cursor || has_unreported_commit || has_opted_out() ||
+      (has_changed_catalogs && OidIsValid(temporary_schema)))
+    unsettle_session();
+  begin_report(&report);
+  initStringInfo(&value);
+  if (settings_may_have_changed(false)) {
+    if (describe_settings(&value) != NULL)
+      unsettle_session();
+    else if (is_new(PART_SETTINGS, &value))
+      put_entry(&report, PART_COMMITTING, 0, value.data, value.len);
+  }
+
+  const uint32 before = report_number;
+  HOLD_INTERRUPTS();
+  send_report(&report);
+  RESUME_INTERRUPTS();
+  if (report_number != before) need_report_before_commit(report_number);
+}
+
+static void update_risks(bool is_idle) {
+  if (is_idle) {
+    const bool is_unmarked = session_reports == REPORTS_FOR_READS || RecoveryInProgress();
+    risks = is_unmarked ? UNMARKED | (risks & HAS_EFFECTS) : 0;
+    listens_anew = has_unreported_commit = false;
+  }
+  if (has_unreported_commit) risks |= UNSETTLED;
+  if (own_commit != InvalidXLogRecPtr && own_commit <= acknowledged_position())
+    own_commit = InvalidXLogRecPtr;
+  risks = own_commit != InvalidXLogRecPtr ? risks | UNCONFIRMED : risks & ~UNCONFIRMED;
+}
+
+static void report_at_end_of_request(void) {
   const bool is_idle = !IsTransactionOrTransactionBlock();
   const bool looks = is_idle && session_is_dirty;
-  const bool with_position = is_idle && session_reports == REPORTS_WITH_POSITION;
   const bool exits_on_error = ExitOnAnyError;
   MemoryContext context = CurrentMemoryContext;
   StringInfoData report, value;
 
   if (session_is_dirty) note_end_of_request();
-  if (!looks && !with_position && !statements_have_changed()) return;
+  update_risks(is_idle);
+  const bool with_position =
+      looks ||
+      (risks & UNMARKED ? is_idle : Max(acknowledged_position(), own_commit) != reported_position);
+  if (!with_position && risks == reported_risks && !statements_have_changed()) return;
 
   // No request is open that could take an error, and the router must not miss a report.
   ExitOnAnyError = true;
   HOLD_INTERRUPTS();
-  initStringInfo(&report);
+  begin_report(&report);
   initStringInfo(&value);
-  pq_sendint32(&report, report_number);
   if (reported[PART_SERVER].length == 0) {
     pq_sendint64(&value, PgStartTime);
+    pq_sendint64(&value, start_of_run());
+    appendBinaryStringInfo(&value, session_token(), TOKEN_LENGTH);
     put_change(&report, PART_SERVER, &value);
+    prepare_last_word();
   }
   if (with_position) {
     describe_position(&value);
     put_change(&report, PART_POSITION, &value);
   }
+  if (verdict != NULL) put_entry(&report, PART_VERDICT, 0, verdict->data, verdict->len);
   if (restore_outcome != 0) put_entry(&report, PART_RESTORED, 0, &restore_outcome, 1);
+  if (verdict != NULL) pfree(verdict->data);
+  verdict = NULL;
   restore_outcome = 0;
-  report_statements(&report);
   if (looks) report_changes(&report, &value);
+  send_report(&report);
   MemoryContextSwitchTo(context);
   RESUME_INTERRUPTS();
   ExitOnAnyError = exits_on_error;
+}
 
-  if (report.len == sizeof report_number) return;
-  report_number++;
-  send_message(REPORT_MESSAGE, report.data, report.len);
+static void give_verdict(StringInfo question) {
+  static StringInfoData found;
+  MemoryContext context = MemoryContextSwitchTo(TopMemoryContext);
+  initStringInfo(&found);
+  MemoryContextSwitchTo(context);
+  describe_verdict(question, &found);
+  verdict = &found;
 }
 
 // Any client can send such a message. So a restore trusts no byte, and has only the rights of the
@@ -314,6 +438,8 @@ static bool restore(StringInfo in) {
       restore_channels(&value);
     } else if (part == PART_PARSED || part == PART_PREPARED) {
       restore_statement(&value);
+    } else if (part == PART_VERDICT) {
+      give_verdict(&value);
     } else {
       elog(ERROR, "the session's state has a part of the unknown kind %d", part);
     }
@@ -337,57 +463,117 @@ static void restore_if_asked(void) {
   pgstat_report_activity(STATE_RUNNING, debug_query_string);
 
   session_is_dirty = has_new_defaults = true;
-  may_restore = !restore(&in);
-  restore_outcome = may_restore ? 'b' : 'd';
+  restore_outcome = restore(&in) ? 'd' : 'b';
+  may_restore = restore_outcome == 'b' || verdict != NULL;
 }
 
-void session_before_message(char type, const char* body, size_t length) {
-  if (session_reports == 0) return;
-  if (type == 'Z') {
-    send_report();
-  } else if (type == '1') {
+bool session_admits(char type, const char* body, size_t length) {
+  if (session_reports == 0 || IsParallelWorker()) return true;
+  if (type == '1') {
     note_parse();
     if (may_restore) restore_if_asked();
-    count_parse();  // after an error, the router gets no ParseComplete
   } else if (type == 'C' || type == 'E') {
     may_restore = false;
   }
+  if (type == 'E' && report_number > 0 && strcmp(field_of(body, length, 'V'), "FATAL") == 0)
+    say_last_word();
+
+  const bool is_replaced = replaces_message_of_loss(type, body, length);
+  if (type == 'Z') {
+    report_at_end_of_request();
+  } else if (type != 'E' && type != 'N' && (risks != reported_risks || statements_have_changed())) {
+    // The router can send a Parse or a Close again, so it needs no report of them for a verdict.
+    const bool is_needed = risks != reported_risks || has_prepared_in_sql;
+    report_in_request();
+    if (is_needed) need_report_before_commit(report_number);
+    has_prepared_in_sql = false;
+  }
+  note_answer(type, body, length);
+  return !is_replaced;
+}
+
+// These commands reach a file, a program or another server.
+static bool acts_outside(const Node* statement) {
+  const CopyStmt* copy = (const CopyStmt*)statement;
+  if (IsA(statement, CopyStmt)) return copy->is_program || (copy->filename && !copy->is_from);
+  return IsA(statement, AlterSystemStmt) || IsA(statement, CreateSubscriptionStmt) ||
+         IsA(statement, AlterSubscriptionStmt) || IsA(statement, DropSubscriptionStmt);
 }
 
 static void before_utility(Node* statement) {
   ListCell* cell;
   if (IsA(statement, TransactionStmt)) return;
   session_is_dirty = true;
-  if (IsA(statement, ListenStmt)) has_listened = true;
+  if (IsA(statement, ListenStmt)) has_listened = listens_anew = true;
+  if (IsA(statement, NotifyStmt)) note_notify();
+  if (IsA(statement, DeallocateStmt) || IsA(statement, PrepareStmt)) has_prepared_in_sql = true;
   if (IsA(statement, DeclareCursorStmt))
     has_held_cursor |= (((DeclareCursorStmt*)statement)->options & CURSOR_OPT_HOLD) != 0;
+  if (acts_outside(statement)) mark_outside_action();
   if (!IsA(statement, DoStmt)) return;
   foreach (cell, ((DoStmt*)statement)->args)
     if (strcmp(lfirst_node(DefElem, cell)->defname, "language") == 0)
-      note_language(defGetString(lfirst(cell)));
+      note_inline_code(defGetString(lfirst(cell)));
 }
 
 static void process_utility(UTILITY_PARAMETERS) {
   const NodeTag tag = nodeTag(plan->utilityStmt);  // the command can free its own statement
-  if (session_reports != 0) before_utility(plan->utilityStmt);
+  MarkerKind kind = 0;
+  if (session_reports != 0) {
+    check_utility_for_loss(plan->utilityStmt, text);
+    mark_statement();
+    before_utility(plan->utilityStmt);
+    if (context == PROCESS_UTILITY_TOPLEVEL && !runs_utility() && ActivePortal != NULL)
+      kind = mark_utility(plan, text);
+  }
   (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
   if (session_reports == 0) return;
   if (tag == T_LoadStmt) pin_session("loaded_library", "");
   if (tag == T_PrepareStmt) note_prepare(((PrepareStmt*)plan->utilityStmt)->name);
+  if (tag == T_CopyStmt || tag == T_TruncateStmt) mark_statement();
+  if (kind != 0) note_end_of_utility(kind, completion);
+}
+
+static void on_start(QueryDesc* query, int flags) {
+  if (session_reports != 0) refuse_if_lost();
+  (previous_start ? previous_start : standard_ExecutorStart)(query, flags);
+  if (session_reports != 0) mark_statement();
+}
+
+// A row can have found its way into a foreign partition. postgres_fdw commits it only later.
+static void on_finish(QueryDesc* query) {
+  (previous_finish ? previous_finish : standard_ExecutorFinish)(query);
+  if (session_reports == 0) return;
+  mark_statement();
+  note_end_of_query(query);
 }
 
 static void on_access(ObjectAccessType access, Oid catalog, Oid object, int part, void* argument) {
   if (previous_access) previous_access(access, catalog, object, part, argument);
   if (session_reports == 0) return;
-  if (access == OAT_FUNCTION_EXECUTE) note_function(object);
+  if (access == OAT_FUNCTION_EXECUTE) {
+    refuse_if_lost();
+    note_function(object);
+  }
   if (access == OAT_POST_CREATE || access == OAT_DROP)
     session_is_dirty = has_changed_catalogs = true;
 }
 
 static void on_transaction(XactEvent event, void* argument) {
-  if (session_reports == 0 || pinned_by != NULL) return;
-  if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) && uses_unlogged_table())
-    pin_session("unlogged_table", "");
+  static bool has_written;
+  if (session_reports == 0) return;
+  if (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) {
+    refuse_if_lost();
+    if (pinned_by == NULL && uses_unlogged_table()) pin_session("unlogged_table", "");
+    has_written = XactLastRecEnd != InvalidXLogRecPtr && GetTopTransactionIdIfAny() != 0;
+    mark_commit(event == XACT_EVENT_PRE_PREPARE);
+  } else if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE) {
+    if (has_written && event == XACT_EVENT_COMMIT) own_commit = XactLastCommitEnd;
+    has_unreported_commit |= session_is_dirty;
+    note_end_of_transaction();
+  } else if (event == XACT_EVENT_ABORT) {
+    note_end_of_transaction();
+  }
 }
 
 // A value in a file would send reports to clients that do not know them.
@@ -413,6 +599,10 @@ void session_init(void) {
 
   previous_utility = ProcessUtility_hook;
   ProcessUtility_hook = process_utility;
+  previous_start = ExecutorStart_hook;
+  ExecutorStart_hook = on_start;
+  previous_finish = ExecutorFinish_hook;
+  ExecutorFinish_hook = on_finish;
   previous_access = object_access_hook;
   object_access_hook = on_access;
   RegisterXactCallback(on_transaction, NULL);

@@ -1,8 +1,10 @@
-// The files that report a session's state to the router, and restore it. See session.md.
+// The files that serve the sessions of a router. See session.md and outcome.md.
 #pragma once
 
+#include "executor/execdesc.h"
 #include "lib/stringinfo.h"
 #include "nodes/parsenodes.h"
+#include "tcop/cmdtag.h"
 
 // The kinds of a report's entries. A restore handles them in this order.
 typedef enum {
@@ -13,10 +15,36 @@ typedef enum {
   PART_CHANNELS,
   PART_PARSED,    // a statement whose name only the router knows
   PART_PREPARED,  // any other statement
-  PART_SERVER,    // this entry and the next two are for the router, and are not restored
+  PART_SERVER,    // this entry and the later ones are for the router, and are not restored
   PART_OBSTACLE,
   PART_RESTORED,
+  PART_RISKS,
+  PART_COMMITTING,  // the settings after the commit that follows
+  PART_VERDICT,     // in a restore, the question
 } Part;
+
+#define REPORTS_FOR_READS 2  // a value of spilo.reports
+#define TOKEN_LENGTH 12
+#define LONGEST_TAG 66  // with the type of its message
+
+typedef enum {
+  MARKER_FINAL = 'f',    // the commit ends the request
+  MARKER_EXECUTE = 'e',  // it ends an Execute; only the router knows what follows in the batch
+  MARKER_PARTIAL = 'p',
+  MARKER_OUTSIDE = 'o',
+} MarkerKind;
+
+// The data of a marker's record. It ends with the used part of the tail.
+typedef struct {
+  char token[TOKEN_LENGTH];
+  TransactionId xid;  // invalid: the marker counts without a proof
+  uint64 request;     // the number of ReadyForQuery messages so far
+  uint64 sent;        // the messages of the answer that come before the tail
+  uint32 reports;     // the router needs so many reports for the state after the commit
+  uint8 proof;        // the kind of the record for `xid` that makes the marker count
+  char kind;
+  char tail[250];  // the type of each message, and the tag of a CommandComplete
+} Marker;
 
 // The limit of the settings, of the channels, and of all statements, in bytes.
 #define LARGEST_PART (4 << 20)
@@ -26,7 +54,11 @@ extern int session_reports;  // 0 in a session that no router has opened
 extern bool session_is_dirty;
 // The session can't move any more. `reason` is a label of the router.
 extern void pin_session(const char* reason, const char* detail);
-extern bool session_is_pinned(void);
+// The state has changed in a way that no rollback undoes, and only the next idle report shows.
+extern void unsettle_session(void);
+// If the router expects no markers, this makes sure that it knows of the session's effects.
+extern void announce_effects(void);
+extern void report_committing_state(void);
 // Opens a transaction that lasts until the end of this report.
 extern void need_catalogs(void);
 extern void put_entry(StringInfo report, Part part, uint64 id, const char* value, int length);
@@ -39,25 +71,55 @@ extern const char* get_text(StringInfo in);
 extern void settings_init(void);
 extern void describe_defaults(StringInfo out);
 extern void restore_defaults(StringInfo in);
-extern bool settings_may_have_changed(void);
+// `remembers`: the next call compares with the present values.
+extern bool settings_may_have_changed(bool remembers);
+// In a transaction, these are the settings that its commit will leave.
 extern const char* describe_settings(StringInfo out);
 extern void restore_settings(StringInfo in);
 
 // session_locks.c
 extern bool uses_unlogged_table(void);
+extern bool writes_foreign_table(void);
 extern const char* describe_locks(StringInfo out);
 extern void restore_locks(StringInfo in);
 
 // session_functions.c
 extern void functions_init(void);
 extern void note_function(Oid function);
-extern void note_language(const char* name);
+extern void note_inline_code(const char* language);
+extern bool may_use_foreign_tables(void);
 
 // session_statements.c
 extern void note_parse(void);
-extern void count_parse(void);
 extern void note_prepare(const char* name);
 extern void note_end_of_request(void);
 extern bool statements_have_changed(void);
 extern void report_statements(StringInfo report);
 extern void restore_statement(StringInfo in);
+
+// marker.c
+extern const char* session_token(void);
+extern void note_answer(char type, const char* body, size_t length);
+extern void need_report_before_commit(uint32 count);
+extern void note_notify(void);
+extern void mark_outside_action(void);
+// Call this before and after each statement.
+extern void mark_statement(void);
+extern void note_end_of_query(const QueryDesc* query);
+// Call these two around a top-level utility statement. The second gets the result of the first.
+extern MarkerKind mark_utility(const PlannedStmt* plan, const char* text);
+extern void note_end_of_utility(MarkerKind kind, const QueryCompletion* completion);
+extern void mark_commit(bool prepares);
+extern void note_end_of_transaction(void);
+
+// verdict.c
+extern void describe_verdict(StringInfo question, StringInfo out);
+
+// last_word.c
+extern void prepare_last_word(void);
+extern void say_last_word(void);
+
+// lost_transaction.c
+extern void refuse_if_lost(void);
+extern void check_utility_for_loss(const Node* statement, const char* text);
+extern bool replaces_message_of_loss(char type, const char* body, size_t length);

@@ -1,5 +1,5 @@
-// Tells from the functions that a session runs whether its state may have changed, and whether it
-// may have state that no report can show.
+// Tells from the functions that a session runs whether its state may have changed, whether it may
+// have state that no report can show, and whether it acts outside its transaction.
 #include "module.h"
 
 #include "access/htup_details.h"
@@ -7,6 +7,7 @@
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
+#include "commands/proclang.h"
 #include "session.h"
 #include "utils/builtins.h"
 #include "utils/fmgrtab.h"
@@ -14,7 +15,7 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
-enum { HARMLESS, CHANGES_STATE, SETS_SEED, BINDS_TO_SERVER };
+enum { HARMLESS, CHANGES_STATE, TAKES_LOCK, SETS_SEED, BINDS_TO_SERVER, NOTIFIES, ACTS_OUTSIDE };
 
 // The beginnings of names in C.
 static const struct {
@@ -22,9 +23,9 @@ static const struct {
   char effect;
 } notable_builtins[] = {
     {"set_config_by_name", CHANGES_STATE},
-    {"pg_advisory_lock", CHANGES_STATE},
+    {"pg_advisory_lock", TAKES_LOCK},
     {"pg_advisory_unlock", CHANGES_STATE},
-    {"pg_try_advisory_lock", CHANGES_STATE},
+    {"pg_try_advisory_lock", TAKES_LOCK},
     {"setseed", SETS_SEED},
     {"pg_backup_start", BINDS_TO_SERVER},
     {"pg_start_backup", BINDS_TO_SERVER},
@@ -34,6 +35,19 @@ static const struct {
     {"pg_create_physical_replication_slot", BINDS_TO_SERVER},
     {"pg_copy_logical_replication_slot", BINDS_TO_SERVER},
     {"pg_copy_physical_replication_slot", BINDS_TO_SERVER},
+    {"pg_notify", NOTIFIES},
+    {"be_lo_export", ACTS_OUTSIDE},
+    {"pg_backup_stop", ACTS_OUTSIDE},
+    {"pg_cancel_backend", ACTS_OUTSIDE},
+    {"pg_create_restore_point", ACTS_OUTSIDE},
+    {"pg_drop_replication_slot", ACTS_OUTSIDE},
+    {"pg_logical_emit_message", ACTS_OUTSIDE},
+    {"pg_logical_slot_get", ACTS_OUTSIDE},
+    {"pg_promote", ACTS_OUTSIDE},
+    {"pg_replication_origin_advance", ACTS_OUTSIDE},
+    {"pg_replication_slot_advance", ACTS_OUTSIDE},
+    {"pg_stop_backup", ACTS_OUTSIDE},
+    {"pg_terminate_backend", ACTS_OUTSIDE},
 };
 
 // Libraries with volatile functions that keep nothing in a session but settings.
@@ -43,7 +57,10 @@ static const char* const known_stateless =
     "pg_visibility pg_walinspect pgaudit pgcrypto pgrowlocks pgstattuple postgis postgres_fdw "
     "refint "
     "sslinfo tablefunc tcn uuid-ossp";
+// Those of them that act outside the transaction.
+static const char* const known_to_act_outside = "adminpack dblink pg_surgery";
 
+static bool knows_foreign_wrapper;
 static char* further_stateless;
 static char effects[FirstNormalObjectId];
 static needs_fmgr_hook_type previous_needs_hook;
@@ -58,9 +75,31 @@ static bool is_listed(const char* name, const char* list) {
   return false;
 }
 
-void note_language(const char* name) {
-  if (!is_listed(name, known_stateless) && !is_listed(name, further_stateless))
-    pin_session("extension_state", name);
+static bool is_stateless(const char* name) {
+  return is_listed(name, known_stateless) || is_listed(name, further_stateless);
+}
+
+static void note_library(const char* name) {
+  if (!is_stateless(name)) pin_session("extension_state", name);
+  if (!is_stateless(name) || is_listed(name, known_to_act_outside)) mark_outside_action();
+}
+
+static void note_language(Oid oid, bool is_volatile) {
+  HeapTuple row = SearchSysCache1(LANGOID, ObjectIdGetDatum(oid));
+  if (!HeapTupleIsValid(row)) return;
+  const FormData_pg_language language = *(Form_pg_language)GETSTRUCT(row);
+  ReleaseSysCache(row);
+  if (!is_stateless(NameStr(language.lanname)))
+    pin_session("extension_state", NameStr(language.lanname));
+  if (is_volatile && !language.lanpltrusted) mark_outside_action();
+}
+
+void note_inline_code(const char* language) {
+  note_language(get_language_oid(language, true), true);
+}
+
+bool may_use_foreign_tables(void) {
+  return knows_foreign_wrapper;
 }
 
 // The server calls such a function for an index, a language or the like. Many are declared volatile.
@@ -83,21 +122,18 @@ static void examine(Oid oid) {
 
   if (session_reports == 0 || oid < FirstNormalObjectId) return;
   session_is_dirty = true;
-  if (session_is_pinned()) return;
   row = SearchSysCache1(PROCOID, ObjectIdGetDatum(oid));
   if (!HeapTupleIsValid(row)) return;
   function = (Form_pg_proc)GETSTRUCT(row);
 
+  const bool is_volatile = function->provolatile == PROVOLATILE_VOLATILE;
+  if (function->prorettype == FDW_HANDLEROID) knows_foreign_wrapper = true;
   if (function->prolang != ClanguageId && function->prolang != INTERNALlanguageId) {
-    if (function->prolang != SQLlanguageId) {
-      char* language = get_language_name(function->prolang, false);
-      note_language(language);
-      pfree(language);
-    }
-  } else if (function->provolatile == PROVOLATILE_VOLATILE && !is_support_function(function)) {
+    if (function->prolang != SQLlanguageId) note_language(function->prolang, is_volatile);
+  } else if (is_volatile && !is_support_function(function)) {
     const char* path = text_in(row, Anum_pg_proc_probin);
     const char* slash = strrchr(path, '/');
-    note_language(slash == NULL ? path : slash + 1);
+    note_library(slash == NULL ? path : slash + 1);
     if (strcmp(text_in(row, Anum_pg_proc_prosrc), "dblink_connect") == 0)
       pin_session("extension_state", "dblink_connect");
   }
@@ -107,7 +143,11 @@ static void examine(Oid oid) {
 // The executor calls this when it prepares an expression, at least once in each transaction.
 void note_function(Oid function) {
   const char effect = function < FirstNormalObjectId ? effects[function] : CHANGES_STATE;
-  if (effect != HARMLESS) session_is_dirty = true;
+  if (effect == HARMLESS) return;
+  session_is_dirty = true;
+  if (effect == TAKES_LOCK) unsettle_session();
+  if (effect == NOTIFIES) note_notify();
+  if (effect == ACTS_OUTSIDE || effect == BINDS_TO_SERVER) mark_outside_action();
   if (effect == SETS_SEED) pin_session("random_seed", "");
   if (effect == BINDS_TO_SERVER) pin_session("extension_state", get_func_name(function));
 }

@@ -13,11 +13,12 @@
 #include "utils/builtins.h"
 #include "utils/syscache.h"
 
+#define ANY_MODE (~0)
 #define MOST_LOCKS 1000
 #define OID_OF_PG_ADVISORY_LOCK 2880
 
-// Returns the session's PROCLOCKs of this type in the shared lock table.
-static List* held_locks(LockTagType type) {
+// Returns the session's PROCLOCKs of this type in the shared lock table, if they have one of the modes.
+static List* held_locks(LockTagType type, LOCKMASK modes) {
   List* found = NIL;
   for (int partition = 0; partition < NUM_LOCK_PARTITIONS; partition++) {
     // Before version 16 the list is a SHM_QUEUE, which has the same two pointers.
@@ -26,7 +27,7 @@ static List* held_locks(LockTagType type) {
     LWLockAcquire(LockHashPartitionLockByIndex(partition), LW_SHARED);
     for (const dlist_node* link = head->next; link != head; link = link->next) {
       PROCLOCK* held = (PROCLOCK*)((char*)link - offsetof(PROCLOCK, procLink));
-      if (held->holdMask != 0 && held->tag.myLock->tag.locktag_type == type)
+      if ((held->holdMask & modes) != 0 && held->tag.myLock->tag.locktag_type == type)
         found = lappend(found, held);
     }
     LWLockRelease(LockHashPartitionLockByIndex(partition));
@@ -34,7 +35,7 @@ static List* held_locks(LockTagType type) {
   return found;
 }
 
-static List* fast_path_relations(void) {
+static List* fast_path_relations(LOCKMASK modes) {
 #if PG_VERSION_NUM >= 180000
   const uint64* groups = MyProc->fpLockBits;
   const int count = FastPathLockGroupsPerBackend;
@@ -44,34 +45,52 @@ static List* fast_path_relations(void) {
 #endif
   List* found = NIL;
   LWLockAcquire(&MyProc->fpInfoLock, LW_SHARED);
-  // A group has 16 slots, with three bits each.
+  // A group has 16 slots, with a bit for each of the first three modes.
   for (int group = 0; group < count; group++)
     for (uint64 bits = groups[group], slot = group * 16; bits != 0; bits >>= 3, slot++)
-      if ((bits & 7) != 0) found = lappend_oid(found, MyProc->fpRelId[slot]);
+      if (((bits & 7) << 1 & modes) != 0) found = lappend_oid(found, MyProc->fpRelId[slot]);
   LWLockRelease(&MyProc->fpInfoLock);
   return found;
 }
 
-static bool is_unlogged(Oid relation) {
-  HeapTuple row;
-  bool unlogged;
+static bool is_unlogged(Form_pg_class relation) {
+  return relation->relpersistence == RELPERSISTENCE_UNLOGGED;
+}
+
+static bool is_foreign(Form_pg_class relation) {
+  return relation->relkind == RELKIND_FOREIGN_TABLE;
+}
+
+static bool passes(Oid relation, bool (*test)(Form_pg_class)) {
   if (relation < FirstNormalObjectId) return false;
-  row = SearchSysCache1(RELOID, ObjectIdGetDatum(relation));
+  HeapTuple row = SearchSysCache1(RELOID, ObjectIdGetDatum(relation));
   if (!HeapTupleIsValid(row)) return false;
-  unlogged = ((Form_pg_class)GETSTRUCT(row))->relpersistence == RELPERSISTENCE_UNLOGGED;
+  const bool result = test((Form_pg_class)GETSTRUCT(row));
   ReleaseSysCache(row);
-  return unlogged;
+  return result;
 }
 
 // Locks show each way to a table, such as COPY, a trigger or a partition. Another session can move a
 // lock from the fast path into the shared table, so the fast path comes first.
-bool uses_unlogged_table(void) {
+static bool has_locked(bool (*test)(Form_pg_class), LOCKMASK modes) {
+  List* fast = fast_path_relations(modes);
+  List* shared = held_locks(LOCKTAG_RELATION, modes);
   ListCell* cell;
-  foreach (cell, fast_path_relations())
-    if (is_unlogged(lfirst_oid(cell))) return true;
-  foreach (cell, held_locks(LOCKTAG_RELATION))
-    if (is_unlogged(((PROCLOCK*)lfirst(cell))->tag.myLock->tag.locktag_field2)) return true;
-  return false;
+  bool found = false;
+  foreach (cell, fast) found = found || passes(lfirst_oid(cell), test);
+  foreach (cell, shared)
+    found = found || passes(((PROCLOCK*)lfirst(cell))->tag.myLock->tag.locktag_field2, test);
+  list_free(fast);
+  list_free(shared);
+  return found;
+}
+
+bool uses_unlogged_table(void) {
+  return has_locked(is_unlogged, ANY_MODE);
+}
+
+bool writes_foreign_table(void) {
+  return has_locked(is_foreign, LOCKBIT_ON(RowExclusiveLock) | LOCKBIT_ON(AccessExclusiveLock));
 }
 
 // Only the session's private table has the count, and taking the lock again returns its entry.
@@ -90,7 +109,7 @@ static int64 times_held(const LOCKTAG* tag, LOCKMODE mode) {
 
 const char* describe_locks(StringInfo out) {
   static const LOCKMODE modes[] = {ShareLock, ExclusiveLock};
-  List* locks = held_locks(LOCKTAG_ADVISORY);
+  List* locks = held_locks(LOCKTAG_ADVISORY, ANY_MODE);
   ListCell* cell;
 
   if (list_length(locks) > MOST_LOCKS) return "too_large";

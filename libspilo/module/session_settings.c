@@ -1,6 +1,7 @@
 // A session's settings, its custom parameters and its roles.
 #include "module.h"
 
+#include "access/xact.h"
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "session.h"
@@ -121,7 +122,7 @@ void restore_defaults(StringInfo in) {
 #if PG_VERSION_NUM >= 160000
 // all_settings() sorts here, and takes ten times as long as this comparison. The serialized state
 // lacks the empty custom parameter that SET LOCAL leaves, but such a parameter takes memory for good.
-bool settings_may_have_changed(void) {
+bool settings_may_have_changed(bool remembers) {
   static char* before;
   static Size length_before;
   static MemoryContext memory;
@@ -145,13 +146,17 @@ bool settings_may_have_changed(void) {
   length += sizeof head + sizeof length;
 
   changed = length != length_before || memcmp(now, before, length) != 0;
+  if (!remembers) {
+    pfree(now);
+    return changed;
+  }
   if (before != NULL) pfree(before);
   before = now;
   length_before = length;
   return changed;
 }
 #else
-bool settings_may_have_changed(void) {
+bool settings_may_have_changed(bool remembers) {
   return true;
 }
 #endif
@@ -166,33 +171,68 @@ static bool login_may_set(const struct config_generic* setting) {
   return superuser_arg(GetAuthenticatedUserId());
 }
 
-static const char* value_of(struct config_generic* setting) {
-  // GetConfigOption() would round to six digits.
-  if (setting->vartype == PGC_REAL) return psprintf("%.17g", *AS(real, setting)->variable);
-  return or_empty(GetConfigOption(setting->name, false, false));
+// GetConfigOption() would round a real number to six digits.
+static const char* value_of(struct config_generic* setting, const union config_var_val* masked) {
+  if (setting->vartype == PGC_REAL)
+    return psprintf("%.17g", masked ? masked->realval : *AS(real, setting)->variable);
+  if (masked == NULL) return or_empty(GetConfigOption(setting->name, false, false));
+  if (setting->vartype == PGC_BOOL) return masked->boolval ? "on" : "off";
+  if (setting->vartype == PGC_INT) return psprintf("%d", masked->intval);
+  if (setting->vartype == PGC_STRING) return or_empty(masked->stringval);
+  return config_enum_lookup_by_value((void*)setting, masked->enumval);
+}
+
+// Returns the value that a SET LOCAL masks, if there is one, and sets its source.
+static const union config_var_val* masked_value(struct config_generic* setting, GucSource* source) {
+  const GucStack* stack = setting->stack;
+  *source = setting->source;
+  if (stack == NULL || stack->state == GUC_SET) return NULL;
+  *source = stack->state == GUC_SET_LOCAL ? PGC_S_SESSION : stack->source;
+  return stack->state == GUC_SET_LOCAL ? &stack->masked.val : &stack->prior.val;
+}
+
+static bool is_role(const struct config_generic* setting) {
+  return strcmp(setting->name, "role") == 0 || strcmp(setting->name, "session_authorization") == 0;
+}
+
+// Returns false if only the end of the transaction will show the roles.
+static bool describe_roles(struct config_generic** settings, int count, StringInfo out) {
+  static Oid session_user, role;  // outside the transaction
+  bool are_set = !IsTransactionState(), are_local = false;
+  for (int at = 0; at < count && IsTransactionState(); at++) {
+    if (settings[at]->stack == NULL || !is_role(settings[at])) continue;
+    are_set |= settings[at]->stack->state != GUC_LOCAL;
+    are_local |= settings[at]->stack->state != GUC_SET;
+  }
+  if (!IsTransactionState()) {
+    session_user = GetSessionUserId();
+    role = GetCurrentRoleId();
+  }
+  pq_sendint32(out, are_local ? session_user : GetSessionUserId());
+  pq_sendint32(out, are_local ? role : GetCurrentRoleId());
+  return !(are_set && are_local);
 }
 
 const char* describe_settings(StringInfo out) {
   int count;
   struct config_generic** settings = all_settings(&count);
-  const char* obstacle = NULL;
+  const char* obstacle = describe_roles(settings, count, out) ? NULL : "privileged_setting";
 
-  pq_sendint32(out, GetSessionUserId());
-  pq_sendint32(out, GetCurrentRoleId());
   for (int at = 0; at < count; at++) {
     struct config_generic* setting = settings[at];
     const char* value = "";
-    const bool is_set = setting->source == PGC_S_SESSION;
+    GucSource source;
+    const union config_var_val* masked = masked_value(setting, &source);
+    const bool is_set = source == PGC_S_SESSION;
     // After RESET or SET LOCAL, a custom parameter reads as '' instead of NULL.
-    const bool is_left =
-        setting->source == PGC_S_DEFAULT && setting->flags & GUC_CUSTOM_PLACEHOLDER;
+    const bool is_left = source == PGC_S_DEFAULT && setting->flags & GUC_CUSTOM_PLACEHOLDER;
     if ((!is_set && !is_left) || is_special(setting)) continue;
     if (!login_may_set(setting)) {
       obstacle = "privileged_setting";
       continue;
     }
 
-    if (is_set) value = value_of(setting);
+    if (is_set) value = value_of(setting, masked);
     if (out->len + strlen(setting->name) + strlen(value) > LARGEST_PART) return "too_large";
     put_text(out, setting->name);
     pq_sendbyte(out, is_set);

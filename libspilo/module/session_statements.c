@@ -45,8 +45,8 @@ typedef struct {
 
 static dlist_head unreported = DLIST_STATIC_INIT(unreported);
 static StringInfoData dropped;  // entries for the next report
-static Statement* newest;       // valid from note_parse() to count_parse()
-static uint64 parses, prepares;
+static Statement* newest;       // valid from note_parse() to the ParseComplete
+static uint64 last_id;
 static Size reported_bytes;
 static bool standard_strings_of_request;
 
@@ -150,8 +150,7 @@ static Statement* follow(CachedPlanSource* source, const char* name, bool from_s
 
   statement->source = source;
   statement->part = name == NULL ? PART_PARSED : PART_PREPARED;
-  // The router counts the messages ParseComplete, too, and so knows the name.
-  statement->id = name == NULL ? parses + 1 : ++prepares;
+  statement->id = ++last_id;
   statement->name = name == NULL ? NULL : MemoryContextStrdup(source->context, name);
   statement->encoding = name == NULL ? pg_get_client_encoding() : GetDatabaseEncoding();
   statement->from_sql = from_sql;
@@ -183,10 +182,6 @@ static CachedPlanSource* last_parsed(void) {
 
 void note_parse(void) {
   newest = follow(last_parsed(), NULL, false);
-}
-
-void count_parse(void) {
-  parses++;
 }
 
 void note_prepare(const char* name) {

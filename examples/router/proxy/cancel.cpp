@@ -46,6 +46,7 @@ void cancel(Hub& hub, const std::string& key, std::unique_ptr<Stream> requester,
   }
 
   auto& relay = *found->second;
+  relay.note_cancel();
   if (!relay.runs_request()) return relay.cancel_held_request();
   try {
     hub.others.push_back(

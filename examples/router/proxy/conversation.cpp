@@ -25,9 +25,49 @@ std::string_view last_answers_to(char request) {
 
 }  // namespace
 
+std::string Remainder::skip(const Piece& piece) {
+  within_message = !piece.last;
+  // Flush and the messages of a COPY get no answer.
+  if (!piece.first || std::string_view("Hdcf").find(piece.type) != std::string_view::npos)
+    return "";
+  // After an error in the extended protocol, a server also skips each Query.
+  const bool ends = piece.type == 'S' || (!error.empty() && gets_ready_for_query(piece.type));
+  return std::exchange(error, {}) + (ends ? std::exchange(ready, {}) : "");
+}
+
 void Conversation::from_client(const Piece& piece) {
   if (piece.first) begin_request(piece);
   partial_request_ = !piece.last;
+  keep(piece);
+}
+
+void Conversation::keep(const Piece& piece) {
+  if (awaited_.empty()) return;
+  has_gap_ |= journal_.size() - answered_bytes_ + piece.raw.size() > longest_journal ||
+              piece.type == 'd' || piece.type == 'c' || piece.type == 'f';
+  if (has_gap_) return;
+  if (answered_bytes_ > journal_.size() / 2) journal_.erase(0, std::exchange(answered_bytes_, 0));
+  journal_ += piece.raw;
+  awaited_.back().size += piece.raw.size();
+}
+
+void Conversation::pop_request() {
+  const auto& request = awaited_.front();
+  if (gets_ready_for_query(request.type)) --batch_ends_;
+  if (request.flushes) --flushes_;
+  answered_bytes_ += request.size;
+  awaited_.pop_front();
+  if (!awaited_.empty()) return;
+
+  journal_.clear();
+  trim(journal_);
+  answered_bytes_ = 0;
+  has_gap_ = false;
+}
+
+std::optional<std::string_view> Conversation::journal() const {
+  if (has_gap_ || (awaited_.empty() && partial_request_)) return std::nullopt;
+  return std::string_view(journal_).substr(answered_bytes_);
 }
 
 void Conversation::begin_request(const Piece& piece) {
@@ -57,13 +97,22 @@ void Conversation::begin_request(const Piece& piece) {
       // is too low for a moment. The further answer then closes a session that is parked.
       open_batch_ |= syncs_since_execute_ > 0;
       batch_has_run_ = true;
-      for (; syncs_since_execute_ > 0; --syncs_since_execute_)
-        if (!awaited_.empty() && awaited_.back().type == 'S') awaited_.pop_back();
+      shown_.copy = false;
+      for (; syncs_since_execute_ > 0; --syncs_since_execute_) {
+        if (awaited_.empty() || awaited_.back().type != 'S') continue;
+        --batch_ends_;
+        if (awaited_.back().flushes) --flushes_;
+        awaited_.pop_back();
+      }
+      return;
+    case 'H':
+      if (!awaited_.empty() && !std::exchange(awaited_.back().flushes, true)) ++flushes_;
       return;
     default:
       return;
   }
   open_batch_ = !gets_ready_for_query(piece.type);
+  if (!open_batch_) ++batch_ends_;
   awaited_.push_back(std::move(request));
   if (skipping_) skip_to_sync();
 }
@@ -72,34 +121,47 @@ void Conversation::from_server(const Piece& piece) {
   partial_answer_ = !piece.last;
   if (!piece.first) return;
 
+  note_shown(piece);
   count_answer(piece.type);
   Reader fields(piece.body);
-  if (piece.type == 'E') {
-    has_error_ = true;
-  } else if (piece.type == 'S' && piece.last) {
+  if (piece.type == 'S' && piece.last) {
     const std::string name(fields.text());
-    reported_[name] = fields.text();
+    reported[name] = fields.text();
   } else if (piece.type == 'Z') {
     status_ = fields.bytes(1).front();
-    has_error_ = false;
+    shown_ = {};
   }
+}
+
+void Conversation::note_shown(const Piece& piece) {
+  const char request = awaited();
+  if (request == 0 && !open_batch_) return;
+  const bool only_prepares = request == 'P' || request == 'D' || request == 'C';
+  shown_.result |= !only_prepares || piece.type == 'E';
+  shown_.parameters = piece.type == 't';
+  shown_.error |= piece.type == 'E';
+  shown_.copy |= piece.type == 'G';
+  if (piece.type != 'C') return;
+  const auto tag = piece.body.substr(0, piece.body.find('\0'));
+  shown_.begin |= tag == "BEGIN" || tag == "START TRANSACTION";
+  shown_.commit |= tag == "COMMIT" || tag == "DISCARD ALL";
 }
 
 void Conversation::count_answer(char type) {
   if (awaited_.empty()) return;
   const char request = awaited_.front().type;
   if (gets_ready_for_query(request)) {
-    if (type == 'Z') awaited_.pop_front();
+    if (type == 'Z') pop_request();
   } else if (type == 'E') {
     skip_to_sync();
   } else if (last_answers_to(request).find(type) != std::string_view::npos) {
-    awaited_.pop_front();
+    pop_request();
   }
 }
 
 // After an error in the extended protocol, the server also skips each Query and FunctionCall.
 void Conversation::skip_to_sync() {
-  while (!awaited_.empty() && awaited_.front().type != 'S') awaited_.pop_front();
+  while (!awaited_.empty() && awaited_.front().type != 'S') pop_request();
   skipping_ = awaited_.empty();
   open_batch_ |= skipping_;
 }
@@ -109,24 +171,38 @@ std::optional<std::string_view> Conversation::awaited_parse() const {
   return awaited_.front().statement;
 }
 
-bool Conversation::lacks_only_sync() const {
-  return open_batch_ && !batch_has_run_ && !skipping_ && awaited_.empty() && status_ == 'I' &&
-         !partial_request_ && !partial_answer_;
+bool Conversation::has_open_work() const {
+  return !awaited_.empty() || (open_batch_ && (batch_has_run_ || skipping_)) || partial_request_ ||
+         partial_answer_;
 }
 
-Conversation::Failures Conversation::fail_open_requests(const std::string& error) const {
-  const auto ready = message('Z', status_ == 'I' ? "I" : "E");
-  Failures answers;
-  bool has_error = has_error_;
+void Conversation::commit_open_batch() {
+  status_ = 'I';
+  batch_has_run_ = false;
+  shown_ = {};
+}
+
+Conversation::Failures Conversation::fail_open_requests(const std::string& error,
+                                                        bool begin_transaction) {
+  const char status = status_ != 'I' || shown_.begin || begin_transaction ? 'E' : 'I';
+  const auto ready = message('Z', {&status, 1});
+  // During COPY FROM, the server ignores the Sync that follows the Execute.
+  const bool awaits_sync = shown_.copy && awaited() == 'E';
+  Failures answers{.remainder = {.within_message = partial_request_}};
+  bool has_error = shown_.error;
   for (const auto& request : awaited_) {
     if (!std::exchange(has_error, true)) answers.now += error;
-    if (!gets_ready_for_query(request.type)) continue;
+    if (awaits_sync || !gets_ready_for_query(request.type)) continue;
     answers.now += ready;
     has_error = false;
   }
 
-  if (open_batch_ && !has_error) answers.now += error;
-  if (open_batch_) answers.to_batch_end = ready;
+  if (open_batch_ || awaits_sync) {
+    answers.remainder.ready = ready;
+    if (!has_error) answers.remainder.error = error;
+  }
+  *this = Conversation(std::move(reported));
+  status_ = status;
   return answers;
 }
 

@@ -1,5 +1,7 @@
 #include "proxy/dial.hpp"
 
+#include "proxy/room.hpp"
+
 namespace router::proxy {
 namespace {
 
@@ -8,11 +10,14 @@ constexpr Duration longest_attempt = std::chrono::seconds(15);
 // The worker notices a lost server within this time, and changes the route.
 constexpr Duration longest_failure = std::chrono::seconds(5);
 
-constexpr const char* connections_sql =
-    "SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid)) FROM pg_catalog.pg_database";
 // Other routers fill the same room, so one count admits only a part of it, and only for a moment.
 constexpr long shares_of_room = 8;
 constexpr Duration room_lifetime = std::chrono::seconds(1);
+// Another router notices a shortage within two seconds. A session that exists waits longer.
+constexpr Duration new_session_awaits_room = std::chrono::seconds(3);
+constexpr Duration session_awaits_room = std::chrono::seconds(120);
+constexpr int most_dials = 64, most_dials_in_shortage = 8;
+constexpr Duration between_looks_for_turn{5};
 
 // The server starts or stops.
 bool is_passing(const Refusal& refusal) {
@@ -32,21 +37,44 @@ bool Dial::advance(bool may_connect) {
   if (!backend.stream && !hub_.reached(next_attempt_)) return false;
 
   try {
-    if (!backend.stream) connect();
+    if (!backend.stream && !connect()) return false;
     if (!login) negotiate();
     if (login) log_in();
     ready_ = login && login->complete() && has_room();
+    if (ready_) turn_.reset();
     if (ready_) return true;
     backend.stream->flush();
     if (backend.stream->ended) fail("{}", backend.stream->failure);
     if (hub_.reached(attempt_ends_)) fail("the server does not answer");
   } catch (const Refusal& refusal) {
-    if (!is_passing(refusal)) throw;
-    retry(refusal.what());
+    if (is_passing(refusal))
+      retry(refusal.what());
+    else if (!awaits_room(refusal))
+      throw;
   } catch (const std::runtime_error& error) {
     retry(error.what());
   }
   return false;
+}
+
+bool Dial::awaits_room(const Refusal& refusal) {
+  if (refusal.code != "53300" || purpose_ == For::trial) return false;
+  // These two functions of PostgreSQL check the limits of a role and of a database.
+  const auto routine =
+      ServerError(refusal.original.substr(refusal.original.empty() ? 0 : 5)).routine;
+  const bool is_own_limit = routine == "InitializeSessionUserId" || routine == "CheckMyDatabase";
+  if (is_own_limit && purpose_ != For::waking) return false;
+
+  const auto server = backend.endpoint;
+  note_full_server(hub_, server, identity_);
+  const auto full_since = hub_.rooms[server].full_since;
+  const auto now = clock_now();
+  if (purpose_ == For::new_session ? full_since && now >= *full_since + new_session_awaits_room
+                                   : now >= began_ + session_awaits_room)
+    return false;
+  disconnect();
+  hub_.review_by(next_attempt_ = now + (full_since ? between_attempts : between_looks_for_turn));
+  return true;
 }
 
 void Dial::retry(const std::string& cause) {
@@ -63,19 +91,33 @@ void Dial::disconnect() {
   backend = {};
   login.reset();
   count_.reset();
+  turn_.reset();
   ready_ = false;
 }
 
-void Dial::connect() {
+// Returns false if too many other clients log in.
+bool Dial::connect() {
   const auto& servers = hub_.plan.route(service_).servers;
   const auto turn = reads(service_) ? hub_.read_turn++ % servers.size() : 0;
   backend.endpoint = *std::next(servers.begin(), static_cast<long>(turn));
+  if (purpose_ == For::waking) take_connection(hub_, backend.endpoint);
+  if (purpose_ == For::new_session) {
+    auto& room = hub_.rooms[backend.endpoint];
+    if (room.dials.taken() >=
+        (clock_now() < room.short_until ? most_dials_in_shortage : most_dials)) {
+      hub_.review_by(clock_now() + between_looks_for_turn);
+      return false;
+    }
+    turn_.emplace(room.dials.take());
+  }
+
   backend.address = hub_.plan.server(backend.endpoint).address;
   backend.stream = std::make_unique<Stream>(hub_.poller, connect_to(backend.address), owner_);
   attempt_ends_ = clock_now() + longest_attempt;
 
   tls_ = hub_.plan.tls;
   if (tls_->offered_to_servers()) backend.stream->out = packet(int32(tls_request));
+  return true;
 }
 
 void Dial::negotiate() {
@@ -107,7 +149,7 @@ void Dial::log_in() {
 // Counts after the login, so that two routers can't both take the last connection. Returns false while
 // the answer is missing.
 bool Dial::has_room() {
-  if (purpose_ == For::move) return true;
+  if (purpose_ != For::new_session) return true;
   auto& room = hub_.rooms[backend.endpoint];
   if (!count_) {
     const auto superuser = login->reported.find("is_superuser");
@@ -132,8 +174,9 @@ bool Dial::has_room() {
   // The role's own settings can make the count fail.
   if (!count_->left) return true;
 
-  const long left = *count_->left;
-  room = {left / shares_of_room, clock_now() + room_lifetime};
+  const long left = note_free_connections(hub_, backend.endpoint, *count_->left);
+  room.logins = left / shares_of_room;
+  room.until = clock_now() + room_lifetime;
   if (left >= 0) return true;
   throw Refusal("53300",
                 "remaining connection slots are reserved for routers; raise max_connections");

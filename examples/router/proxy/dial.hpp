@@ -19,7 +19,7 @@ struct Backend {
 class Dial {
  public:
   // A new session must leave room for the routers: see connection_limit_sql.
-  enum class For { new_session, move };
+  enum class For { new_session, move, waking, trial };
 
   Dial(Hub& hub, Task& owner, Service service, const Identity& identity, For purpose)
       : hub_(hub), owner_(owner), service_(service), identity_(identity), purpose_(purpose) {}
@@ -34,7 +34,8 @@ class Dial {
   std::optional<ServerLogin> login;
 
  private:
-  void connect();
+  bool connect();
+  bool awaits_room(const Refusal& refusal);
   void negotiate();
   void log_in();
   bool has_room();
@@ -51,6 +52,8 @@ class Dial {
     bool complete = false;
   };
   std::optional<Count> count_;
+  std::optional<Seat> turn_;
+  const Time began_ = clock_now();
   bool ready_ = false;
   std::shared_ptr<const Tls> tls_;
   Time next_attempt_{}, attempt_ends_{};

@@ -10,7 +10,8 @@ class Farewell final : public Task {
   // The answers to messages that the client has not sent yet.
   struct Replies {
     Framer framer;
-    std::string to_batch_end, to_next_request;
+    Remainder remainder;
+    std::string to_next_request;
   };
 
   Farewell(Hub& hub, std::unique_ptr<Stream> stream, Replies replies)
@@ -37,11 +38,9 @@ class Farewell final : public Task {
     bool found = false;
     consume(replies_.framer, stream_->in, buffer_size, [&](const Piece& piece) {
       // Flush and the messages of a COPY belong to an earlier request.
-      if (!piece.first || std::string_view("Hdcf").find(piece.type) != std::string_view::npos)
-        return true;
-      found = replies_.to_batch_end.empty();
-      if (gets_ready_for_query(piece.type))
-        stream_->out += std::exchange(replies_.to_batch_end, {});
+      found = replies_.remainder.is_over() && piece.first &&
+              std::string_view("Hdcf").find(piece.type) == std::string_view::npos;
+      if (!found) stream_->out += replies_.remainder.skip(piece);
       return !found;
     });
     return found;
@@ -67,17 +66,12 @@ void say_farewell(Hub& hub, std::unique_ptr<Stream> stream) {
   begin_farewell(hub, std::move(stream), {});
 }
 
-void fail_and_say_farewell(Hub& hub,
-                           std::unique_ptr<Stream> client,
-                           Framer framer,
-                           const Conversation& conversation,
-                           std::string_view code,
-                           std::string_view text) {
-  auto answers = conversation.fail_open_requests(error_message("ERROR", code, text));
-  client->out += answers.now;
-  begin_farewell(hub,
-                 std::move(client),
-                 {framer, std::move(answers.to_batch_end), error_message("FATAL", code, text)});
+void say_farewell_later(Hub& hub,
+                        std::unique_ptr<Stream> client,
+                        Framer framer,
+                        Remainder remainder,
+                        std::string fatal) {
+  begin_farewell(hub, std::move(client), {framer, std::move(remainder), std::move(fatal)});
 }
 
 }  // namespace router::proxy

@@ -1,6 +1,7 @@
 #include "proxy/hints.hpp"
 
 #include <algorithm>
+#include <vector>
 
 namespace router::proxy {
 namespace {
@@ -26,7 +27,56 @@ std::string_view statement_in(const Piece& piece) {
   return fields.text();
 }
 
+// The texts that the requests run. An unknown one is empty.
+std::vector<std::string_view> texts_in(std::string_view requests, const SessionState& state) {
+  std::vector<std::string_view> texts;
+  std::map<std::string_view, std::string_view> parsed;
+  while (const auto piece = Framer().peek(requests, longest_message)) {
+    requests.remove_prefix(piece->raw.size());
+    Reader fields(piece->body);
+    if (piece->type == 'Q') texts.push_back(fields.text());
+    if (piece->type == 'F') texts.emplace_back();
+    if (piece->type != 'P' && piece->type != 'B') continue;
+
+    const auto name = statement_in(*piece);
+    if (piece->type == 'P') {
+      fields.text();
+      texts.push_back(parsed[name] = fields.text());
+    } else if (!parsed.contains(name)) {
+      texts.push_back(parsed[name] = state.text_of_statement(name).value_or(""));
+    }
+  }
+  if (!requests.empty()) texts.emplace_back();
+  return texts;
+}
+
+std::string_view first_word(std::string_view sql) {
+  for (;;) {
+    sql.remove_prefix(std::min(sql.find_first_not_of(" \t\r\n"), sql.size()));
+    if (!sql.starts_with("--") && !sql.starts_with("/*"))
+      return sql.substr(0, sql.find_first_of(" \t\r\n;/-"));
+    const std::string_view end = sql.front() == '-' ? "\n" : "*/";
+    const auto at = sql.find(end, 2);
+    sql.remove_prefix(at == std::string_view::npos ? sql.size() : at + end.size());
+  }
+}
+
 }  // namespace
+
+bool begins_transaction(std::string_view requests, const SessionState& state) {
+  return std::ranges::any_of(texts_in(requests, state), [](std::string_view sql) {
+    return has_word(first_word(sql), {"begin", "start"});
+  });
+}
+
+bool only_controls_transaction(std::string_view requests, const SessionState& state) {
+  return std::ranges::all_of(texts_in(requests, state), [](std::string_view sql) {
+    const bool is_single =
+        sql.find_first_not_of("; \t\r\n", sql.find(';')) == std::string_view::npos;
+    return is_single &&
+           has_word(first_word(sql), {"begin", "start", "commit", "end", "rollback", "abort"});
+  });
+}
 
 bool may_begin_transaction(std::string_view input, const SessionState& state) {
   std::optional<std::string_view> parsed;

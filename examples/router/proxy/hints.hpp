@@ -1,5 +1,5 @@
-// Two questions about a request that a hold keeps from the server. They look for single words, and
-// the session's state never depends on an answer.
+// Questions about requests that no server can answer now. They look for single words, and a wrong
+// answer costs at most a wait or an error.
 #pragma once
 
 #include "proxy/state.hpp"
@@ -10,5 +10,8 @@ namespace router::proxy {
 bool may_begin_transaction(std::string_view input, const SessionState& state);
 // True for a short message with lastval, currval or DEALLOCATE, which drivers send after an INSERT.
 bool follows_insert(const Piece& piece, const SessionState& state);
+// These two take whole messages, and look at the first word of each text that these run.
+bool begins_transaction(std::string_view requests, const SessionState& state);
+bool only_controls_transaction(std::string_view requests, const SessionState& state);
 
 }  // namespace router::proxy

@@ -5,6 +5,7 @@
 #include <tuple>
 
 #include "proxy/plan.hpp"
+#include "proxy/state.hpp"
 #include "proxy/stream.hpp"
 
 namespace router::proxy {
@@ -34,10 +35,24 @@ class Seats {
   std::shared_ptr<int> taken_ = std::make_shared<int>(0);
 };
 
-// The logins for which a server has room, without a new count of its connections.
+// The connections of one server.
 struct Room {
+  // New sessions may log in without a count.
   long logins = 0;
   Time until{};
+
+  long left = 0;       // an estimate
+  long shortages = 0;  // the last Upstream::shortages that was acted on
+  Time short_until{};
+  std::optional<Time> full_since;  // no session could make room since then
+  Seats dials;                     // of new sessions
+};
+
+// What the sessions know together about one run of a server.
+struct Run {
+  std::string start;           // as SessionState::server_start()
+  Position acknowledged;       // the next primary must have this WAL
+  std::uint64_t position = 0;  // that the WAL has reached
 };
 
 struct Hub {
@@ -49,6 +64,18 @@ struct Hub {
     if (clock_now() >= time) return true;
     review_by(time);
     return false;
+  }
+
+  std::shared_ptr<Run> run_of(const SessionState& state) {
+    auto& known = runs[state.server_run()];
+    auto run = known.lock();
+    if (!run) known = run = std::make_shared<Run>(Run{.start = state.server_start()});
+    note_position(*run);
+    return run;
+  }
+  void note_position(Run& run) const {
+    for (const auto& [endpoint, server] : plan.servers)
+      if (server.start == run.start) run.position = std::max(run.position, server.position);
   }
 
   Poller poller;
@@ -71,6 +98,8 @@ struct Hub {
   Seats restores;
   bool request_awaits_restore = false;
   std::map<Endpoint, Room> rooms;
+  std::map<std::string, std::weak_ptr<Run>> runs;  // by SessionState::server_run()
+  std::list<Relay*> awake;  // the sessions with a server, by the time of their last answer
 
   std::map<std::string, std::unique_ptr<Relay>> relays;  // by the client's cancel key
   std::list<std::unique_ptr<Task>> others;

@@ -10,6 +10,11 @@ namespace {
 // A client that has just got an answer often has more to say.
 constexpr Duration silence_before_parking{20};
 constexpr Duration longest_restore = std::chrono::seconds(10);
+// A verdict needs a standby of the new primary.
+constexpr Duration longest_verdict = std::chrono::seconds(60);
+// A server ends its other sessions a moment after the crash of one.
+constexpr Duration to_notice_crash = std::chrono::seconds(1);
+constexpr int most_broken_restores = 2;
 // The wait for a replica's replay delays the client, so it is short if the session can stay.
 constexpr Duration short_wait_for_replay{100};
 constexpr Duration long_wait_for_replay = std::chrono::seconds(10);
@@ -23,7 +28,11 @@ constexpr int most_restores = 8;
 
 Relay::Restoring::Restoring(Seat seat, Relay& relay)
     : turn(std::move(seat)),
-      dial(relay.hub_, relay, relay.service(), relay.client_.identity, Dial::For::move) {}
+      dial(relay.hub_,
+           relay,
+           relay.service(),
+           relay.client_.identity,
+           relay.wakes() ? Dial::For::waking : Dial::For::move) {}
 
 std::optional<Reason> Relay::obstacle() const {
   const auto& state = backend_.state;
@@ -61,7 +70,7 @@ void Relay::send_sync(int hold) {
 
 void Relay::stay_parked(Parked& parked) {
   if (backend_.stream) {
-    const auto request = discard_ == Discard::nothing ? next_request() : std::nullopt;
+    const auto request = remainder_.is_over() ? next_request() : std::nullopt;
     if (order_ == Order::go || stays() ||
         (request && (may_pass() || may_complete_insert(*request)))) {
       stage_ = Relaying();
@@ -76,20 +85,20 @@ void Relay::stay_parked(Parked& parked) {
     if (order_ != Order::leave) return;
   }
 
-  if (backend_.state.goes_first() && !hub_.plan.route(service()).paused())
-    throw Obstacle(Reason::overtaken);
+  if (sleeps()) return;
+  if (goes_first() && !hub_.plan.route(service()).paused()) throw Obstacle(Reason::overtaken);
   if (!may_restore() || hub_.restores.taken() >= most_restores) return;
-  if (hub_.request_awaits_restore && client_.stream->in.empty()) return;
+  if (hub_.request_awaits_restore && !has_request()) return;
   stage_ = std::make_unique<Restoring>(hub_.restores.take(), *this);
 }
 
 bool Relay::may_restore() const {
   const bool paused = hub_.plan.route(service()).paused();
-  return backend_.state.goes_first() ? paused && hub_.plan.resuming != 0 : !paused;
+  return goes_first() ? paused && hub_.plan.resuming != 0 : !paused;
 }
 
 bool Relay::has_request_and_awaits_restore() const {
-  return is<Parked>() && !client_.stream->in.empty() && !obstacle() &&
+  return is<Parked>() && has_request() && !obstacle() &&
          (!backend_.stream || order_ == Order::leave) && may_restore();
 }
 
@@ -109,51 +118,127 @@ void Relay::restore(Restoring& restoring) {
 }
 
 bool Relay::is_restored(Restoring& restoring) try {
-  if (!restoring.dial.advance(true)) {
+  if (!restoring.dial.advance(true) || !accepts_server(restoring)) {
+    restoring.step = Restoring::Step::verdict;
+    restoring.talk = Conversation();
     restoring.answer_due.reset();
     restoring.notifications.clear();
     return false;
   }
 
   auto& next = restoring.dial.backend;
-  if (!next.state.has_module()) throw Obstacle(Reason::no_module, describe({next.endpoint}));
-  // The server has not stopped, so pg_terminate_backend() has ended the old connection.
-  if (next.state.server_start() == backend_.state.server_start())
-    throw Obstacle(Reason::terminated);
-
-  if (restoring.answer_due) {
-    read_restore_answers(restoring);
-    if (!restoring.answer_due && next.state.restore() == SessionState::Restore::done) return true;
-    if (!restoring.answer_due) await_replay(restoring);
-  }
-  if (!restoring.answer_due && hub_.reached(restoring.next_request)) {
-    next.stream->out += backend_.state.restore_request();
-    restoring.answer_due = clock_now() + longest_restore;
-  }
+  bool runs = !restoring.answer_due || read_restore_answers(restoring);
+  if (runs && restoring.answer_due && !restoring.talk.unanswered()) take_restore_result(restoring);
+  if (runs && !restoring.answer_due && hub_.reached(restoring.next_request) &&
+      !send_next_request(restoring))
+    return true;
 
   next.stream->flush();
-  if (next.stream->ended)
-    throw Obstacle(Reason::restore, "the new server has closed the connection");
-  if (restoring.answer_due && hub_.reached(*restoring.answer_due))
+  if (!runs || next.stream->ended) {
+    // The restore itself can be the cause.
+    if (!absence_ || ++absence_->broken_restores > most_broken_restores)
+      throw Obstacle(Reason::restore, "the new server has closed the connection");
+    restoring.dial.retry("the server has closed the connection");
+  } else if (restoring.answer_due && hub_.reached(*restoring.answer_due)) {
     throw Obstacle(Reason::restore, "the server does not answer");
+  }
   return false;
 } catch (const Refusal& refusal) {
   throw Obstacle(restoring.answer_due ? Reason::restore : Reason::login, refusal.what());
 }
 
-void Relay::read_restore_answers(Restoring& restoring) {
+bool Relay::accepts_server(Restoring& restoring) {
+  const auto &last = backend_.state, &next = restoring.dial.backend.state;
+  if (!next.has_module())
+    throw Obstacle(Reason::no_module, describe({restoring.dial.backend.endpoint}));
+  const bool is_same = next.server_run() == last.server_run();
+  // After a restart in place, other WAL can have taken the position of a lost commit.
+  if (wakes() && !is_same && last.has(Risk::unconfirmed) &&
+      next.position().timeline == last.position().timeline)
+    throw Obstacle(Reason::lost_commit);
+  if (wakes() || !is_same) return true;
+
+  // The server has not stopped: only the session has ended, or only its connection.
+  if (!absence_ || absence_->cause == Absence::Cause::stop) throw Obstacle(Reason::terminated);
+  if (clock_now() >= absence_->began + to_notice_crash) throw Obstacle(Reason::server_lost);
+  restoring.dial.retry("the server has only lost the session");
+  return false;
+}
+
+std::optional<Position> Relay::needed_position() const {
+  const auto& state = backend_.state;
+  if (reads(service())) return state.position();
+  if (!absence_ || absence_->cause == Absence::Cause::stop) return std::nullopt;
+  return std::max(state.position(), run_->acknowledged);
+}
+
+// Returns false if the new server needs no further request.
+bool Relay::send_next_request(Restoring& restoring) {
+  using enum Restoring::Step;
+  if (restoring.step == verdict && !awaits_verdict()) restoring.step = state;
+  const auto statements = absence_ ? absence_->statements : "";
+  auto request =
+      restoring.step == verdict ? backend_.state.verdict_request(*needed_position(), sent_after_)
+      : restoring.step == state ? backend_.state.restore_request(needed_position())
+      : restoring.step == transaction ? request_after_loss(statements, conversation_.status())
+                                      : "";
+  if (request.empty()) return false;
+
+  restoring.dial.backend.stream->out += request;
+  Framer framer;
+  consume(framer, request, longest_message, [&](const Piece& piece) {
+    restoring.talk.from_client(piece);
+    return true;
+  });
+  restoring.error.clear();
+  restoring.answer_due =
+      clock_now() + (restoring.step == verdict ? longest_verdict : longest_restore);
+  if (restoring.step == verdict && restoring.turn) {
+    restoring.turn.reset();
+    hub_.review_soon();
+  }
+  return true;
+}
+
+// Returns false if the connection ends.
+bool Relay::read_restore_answers(Restoring& restoring) {
   auto& next = restoring.dial.backend;
+  bool ends = false;
   consume(next.framer, next.stream->in, longest_parameter, [&](const Piece& piece) {
-    if (!restoring.answer_due) return false;
-    next.state.take(piece);
+    if (!restoring.talk.unanswered() || (ends = ends_connection(piece))) return false;
+    if (!next.state.take(piece, restoring.talk.awaited_parse())) restoring.talk.from_server(piece);
     if (piece.type == 'S') restoring.dial.login->answer(piece);
     if (piece.type == 'A') restoring.notifications += piece.raw;
-    if (piece.type == 'Z') restoring.answer_due.reset();
-    if (piece.type != 'E') return true;
     // The server's text can quote the client's data.
-    const auto code = ServerError(piece.body).code;
-    throw Obstacle(code == "55P03" ? Reason::advisory_lock : Reason::restore, "SQLSTATE " + code);
+    if (piece.type == 'E') restoring.error = ServerError(piece.body).code;
+    return true;
   });
+  return !ends;
+}
+
+void Relay::take_restore_result(Restoring& restoring) {
+  using enum Restoring::Step;
+  const auto& next = restoring.dial.backend.state;
+  const auto& error = restoring.error;
+  const bool is_behind = error.empty() && next.restore() == SessionState::Restore::behind;
+  restoring.answer_due.reset();
+  if (is_behind && !backend_.state.has(Risk::unmarked)) throw Obstacle(Reason::lost_commit);
+
+  if (restoring.step == verdict) {
+    settle_requests(error.empty() && next.verdict() ? Evidence(markers_in(*next.verdict()))
+                                                    : Evidence());
+  } else if (restoring.step == transaction) {
+    const char status = conversation_.status();
+    if (restoring.talk.status() != status || (status != 'E' && !error.empty()))
+      throw Obstacle(Reason::statement, "SQLSTATE " + error);
+    restoring.step = done;
+  } else if (!error.empty()) {
+    throw Obstacle(error == "55P03" ? Reason::advisory_lock : Reason::restore, "SQLSTATE " + error);
+  } else if (next.restore() == SessionState::Restore::done) {
+    restoring.step = transaction;
+  } else {
+    await_replay(restoring);
+  }
 }
 
 // A session must not read older data than it has read before.
@@ -174,27 +259,30 @@ void Relay::await_replay(Restoring& restoring) {
 void Relay::adopt_new_server(Restoring& restoring) {
   auto& reported = restoring.dial.login->reported;
   for (const auto& [name, value] : reported) {
-    const auto known = conversation_.reported().find(name);
-    if (known == conversation_.reported().end() || known->second != value)
+    const auto known = conversation_.reported.find(name);
+    if (known == conversation_.reported.end() || known->second != value)
       client_.stream->out += message('S', zero_ended(name) + zero_ended(value));
   }
   client_.stream->out += restoring.notifications;
-  conversation_ = Conversation(std::move(reported));
+  conversation_.reported = std::move(reported);
 
   if (backend_.stream) {
     backend_.stream->out += message('X');
     say_farewell(hub_, std::move(backend_.stream));
   }
   const auto last = std::exchange(backend_, std::move(restoring.dial.backend)).state;
+  const bool has_slept = wakes();
+  absence_.reset();
   episode_ = {};
-  listed_.set(backend_.endpoint, process(), client_.stream->socket());
+  join_server();
+  backend_.stream->out += conversation_.journal().value_or("");
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
 
   if (last.goes_first()) {
     stage_ = Restored{last.server_start()};
   } else {
     stage_ = Relaying();
-    ++hub_.counts.ports[service()].moved;
+    if (!has_slept) ++hub_.counts.ports[service()].moved;
   }
 }
 

@@ -20,6 +20,9 @@ inline constexpr const char* connection_limit_sql =
     " - pg_catalog.current_setting('superuser_reserved_connections')::int"
     " - coalesce(pg_catalog.current_setting('reserved_connections', true)::int, 0)";
 
+inline constexpr const char* connections_sql =
+    "SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid)) FROM pg_catalog.pg_database";
+
 // What decides whether a request may pass a hold.
 struct Leeway {
   Time began{};
@@ -32,8 +35,13 @@ struct Leeway {
 };
 
 struct Upstream {
-  Endpoint address;    // numeric
-  bool alive = false;  // it has answered lately
+  Endpoint address;            // numeric
+  bool alive = false;          // it has answered lately
+  std::string start{};         // as SessionState::server_start()
+  std::uint64_t position = 0;  // that its WAL has reached
+  long free = 0;               // connections for clients
+  long reserve = 0;            // with fewer free ones, idle sessions sleep
+  long shortages = 0;          // counts the observations with fewer
   // During a hold of this server:
   int hold = 0;               // its number; 0: there is none
   bool quiet = false;         // no router has an active client on the server
@@ -50,7 +58,7 @@ enum class Order {
   wait,     // begin no transaction: no primary answers
   drain,    // begin no transaction: the server is about to stop
   leave,    // move if possible: the reads go to other servers
-  abandon,  // close: the server is lost, or is not the primary any more
+  abandon,  // leave at once: the server is lost, or is not the primary any more
 };
 
 struct Plan {
@@ -122,10 +130,12 @@ struct Progress {
 
 struct Counts {
   struct Port {
-    long active = 0, waiting = 0, servers = 0, transactions = 0, moved = 0;
+    long active = 0, waiting = 0, servers = 0, transactions = 0, moved = 0, sleeping = 0;
   };
   std::map<Service, Port> ports;
   std::array<long, reason_texts.size()> closed{};
+  static constexpr std::array outcome_labels = {"repeated", "rolled_back", "committed", "unknown"};
+  std::array<long, outcome_labels.size()> interrupted{};
 };
 
 }  // namespace router::proxy

@@ -11,6 +11,7 @@
 
 #include "proxy/cancel.hpp"
 #include "proxy/relay.hpp"
+#include "proxy/room.hpp"
 #include "proxy/trial.hpp"
 
 namespace router::proxy {
@@ -84,9 +85,20 @@ class Proxy::Loop {
     lock.unlock();
 
     for (const auto& [key, relay] : hub_.relays)
-      if (before.route(relay->service()).paused() &&
+      if (before.route(relay->service()).paused() && !relay->sleeps() &&
           hub_.plan.route(relay->service()).phase == Phase::failing)
         relay->close(Reason::timeout);
+
+    std::erase_if(hub_.runs, [](const auto& entry) { return entry.second.expired(); });
+    for (const auto& [name, run] : hub_.runs) hub_.note_position(*run.lock());
+    std::erase_if(hub_.rooms,
+                  [&](const auto& entry) { return !hub_.plan.servers.contains(entry.first); });
+    for (const auto& [endpoint, server] : hub_.plan.servers) {
+      const bool is_new =
+          std::exchange(hub_.rooms[endpoint].shortages, server.shortages) != server.shortages;
+      if (is_new || server.free >= server.reserve)
+        note_free_connections(hub_, endpoint, server.free);
+    }
   }
 
   void review() {
@@ -98,7 +110,8 @@ class Proxy::Loop {
 
     std::erase_if(hub_.others, [](const auto& task) { return task->finished; });
     hub_.request_awaits_restore = has_request_awaiting_restore();
-    for (const auto& [key, relay] : hub_.relays) relay->advance();
+    for (const auto& [key, relay] : hub_.relays)
+      if (!relay->sleeps() || hub_.plan.closing) relay->advance();
     if (hub_.request_awaits_restore && !has_request_awaiting_restore()) hub_.review_soon();
     for (const auto& arrival : arrivals_) arrival->advance();
     for (const auto& task : hub_.others) task->advance();
@@ -106,7 +119,6 @@ class Proxy::Loop {
     std::erase_if(arrivals_, [](const auto& arrival) { return arrival->finished; });
     std::erase_if(hub_.relays, [](const auto& entry) { return entry.second->finished; });
     std::erase_if(hub_.pools, [](const auto& entry) { return entry.second.taken() == 0; });
-    std::erase_if(hub_.rooms, [](const auto& entry) { return clock_now() >= entry.second.until; });
     publish();
   }
 
@@ -125,7 +137,7 @@ class Proxy::Loop {
   bool restores(const Progress& progress) {
     const auto& plan = hub_.plan;
     const auto count = std::ranges::count_if(hub_.relays, [&](const auto& entry) {
-      return !entry.second->backend().stream && plan.leads_to_primary(entry.second->service());
+      return entry.second->is_on_its_way() && plan.leads_to_primary(entry.second->service());
     });
     const bool has_turn = !plan.routes.write.paused() || progress.resumed != plan.resuming;
     if (std::exchange(without_server_, count) != count || !has_turn) last_restore_ = clock_now();

@@ -32,13 +32,14 @@ enum class Reason {
   server_lost,
   timeout,
   behind,
+  lost_commit,
   router_stop,
 };
 
 struct ReasonText {
   const char *label, *sentence;
 };
-inline constexpr std::array<ReasonText, 22> reason_texts = {{
+inline constexpr std::array<ReasonText, 23> reason_texts = {{
     {"temporary_objects", "the session has temporary objects"},
     {"held_cursor", "the session has a cursor WITH HOLD"},
     {"loaded_library", "the session has used LOAD"},
@@ -60,6 +61,7 @@ inline constexpr std::array<ReasonText, 22> reason_texts = {{
     {"server_lost", "the session's server has failed"},
     {"timeout", "no primary was ready in time"},
     {"behind", "the next server has not replayed what the session may have read"},
+    {"lost_commit", "the next primary may lack a commit that was acknowledged"},
     {"router_stop", "the router stops"},
 }};
 static_assert(reason_texts.size() == static_cast<std::size_t>(Reason::router_stop) + 1);

@@ -17,7 +17,30 @@ Relay::Relay(Hub& hub, Client client, Backend backend, Parameters reported)
       conversation_(std::move(reported)) {
   client_.stream->owner = backend_.stream->owner = this;
   client_.stream->reset_if_killed();
+  awake_ = hub_.awake.end();
+  join_server();
+}
+
+Relay::~Relay() {
+  if (awake_ != hub_.awake.end()) hub_.awake.erase(awake_);
+}
+
+void Relay::join_server() {
   listed_.set(backend_.endpoint, process(), client_.stream->socket());
+  if (awake_ == hub_.awake.end()) awake_ = hub_.awake.insert(hub_.awake.end(), this);
+  last_answer_ = clock_now();
+  run_ = hub_.run_of(backend_.state);
+  sent_after_ = run_->position;
+  note_position();
+}
+
+void Relay::note_position() {
+  const auto& state = backend_.state;
+  hub_.awake.splice(hub_.awake.end(), hub_.awake, awake_);
+  if (state.has(Risk::unmarked) || state.has(Risk::unconfirmed)) return;
+  run_->acknowledged = std::max(run_->acknowledged, state.position());
+  run_->position = std::max(run_->position, state.position().lsn);
+  sent_after_ = std::max(sent_after_, state.position().lsn);
 }
 
 void Relay::advance() try {
@@ -42,14 +65,13 @@ void Relay::step() {
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
   if (backend_.stream) read_answers();
   if (finished) return;
-  if (discard_ != Discard::nothing) discard_requests();
+  if (!remainder_.is_over()) discard_requests();
 
   // A request that was held is dropped with its client.
   if (!is<Relaying>()) {
     const auto held = next_request();
     if (client_.stream->ended || (held && held->type == 'X')) return end("", "");
   }
-  if (backend_.stream && order_ == Order::abandon) throw Obstacle(Reason::server_lost);
   if (hub_.plan.closing && conversation_.at_safe_point()) throw Obstacle(Reason::router_stop);
 
   if (auto* parked = std::get_if<Parked>(&stage_)) stay_parked(*parked);
@@ -60,7 +82,7 @@ void Relay::step() {
   if (order_ == Order::go) episode_ = {};
   if (episode_.refusal == Reason::behind && (!may_stay() || hub_.reached(episode_.next_try)))
     episode_.refusal.reset();
-  if (discard_ == Discard::nothing) forward_requests();
+  if (remainder_.is_over()) forward_requests();
   if (client_.stream->ended) return end("", "");
   if (order_ != Order::go && order_ != Order::wait) park_if_idle();
 }
@@ -68,6 +90,7 @@ void Relay::step() {
 void Relay::forward_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
     if (order_ != Order::go && holds(piece)) return false;
+    if (!conversation_.unanswered()) sent_after_ = run_->position;
     conversation_.from_client(piece);
     note_passage();
     leaves_ |= piece.type == 'X';
@@ -97,14 +120,13 @@ void Relay::note_passage() {
 }
 
 void Relay::cancel_held_request() {
-  if (finished || discard_ != Discard::nothing || !conversation_.at_safe_point()) return;
+  if (finished || !remainder_.is_over() || !conversation_.at_safe_point()) return;
   try {
     const auto request = next_request();
     // Without its BEGIN, the next request would commit alone. The protocol lets a cancel have no effect.
     if (!request || may_begin_transaction(client_.stream->in, backend_.state)) return;
-    discard_ = request->type == 'Q' || request->type == 'F' ? Discard::message : Discard::batch;
-    client_.stream->out +=
-        error_message("ERROR", "57014", "canceling statement due to user request");
+    remainder_ = {error_message("ERROR", "57014", "canceling statement due to user request"),
+                  message('Z', "I")};
   } catch (const Refusal&) {
     // advance() meets the same message.
   }
@@ -113,49 +135,40 @@ void Relay::cancel_held_request() {
 
 void Relay::discard_requests() {
   consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
-    if (discard_ == Discard::nothing) return false;
-    if (piece.last && (discard_ == Discard::message || piece.type == 'S')) {
-      discard_ = Discard::nothing;
-      client_.stream->out += message('Z', "I");
-    }
+    if (remainder_.is_over()) return false;
+    client_.stream->out += remainder_.skip(piece);
     return true;
   });
 }
 
 void Relay::read_answers() {
   auto& stream = *backend_.stream;
+  if (order_ == Order::abandon) stream.drain();
   if (!stream.in.empty()) last_answer_ = clock_now();
 
-  std::optional<ServerError> fatal;
-  std::string last_words;
-  consume(backend_.framer, stream.in, buffer_size, [&](const Piece& piece) {
-    if (piece.type == 'E' && piece.first && piece.last && ServerError(piece.body).fatal) {
-      fatal.emplace(piece.body);
-      last_words = piece.raw;
-      return false;
-    }
-    take_answer(piece);
-    return true;
-  });
-
-  // Outside a hold, the client gets the server's own message.
-  if (fatal && (order_ == Order::go || fatal->code != "57P01")) {
-    if (conversation_.unanswered()) return end(fatal->code, fatal->text);
-    client_.stream->out += last_words;
-    end("", "");
-  } else if (fatal || stream.ended) {
-    server_has_ended(fatal ? &*fatal : nullptr);
+  // After a ReadyForQuery, the client may expect the next answers at once.
+  for (std::size_t due = 0;
+       due == 0 && (due = due_answers(conversation_, backend_.framer, stream.in)) > 0;) {
+    consume(backend_.framer, stream.in, buffer_size, [&](const Piece& piece) {
+      if (due == 0 || ends_connection(piece)) return false;
+      due -= piece.raw.size();
+      take_answer(piece);
+      return true;
+    });
   }
+  check_server();
 }
 
 void Relay::take_answer(const Piece& piece) {
   if (backend_.state.take(piece, conversation_.awaited_parse())) return;
   if (is<Relaying>() || piece.type == 'A' || piece.type == 'S') {
     conversation_.from_server(piece);
-    if (piece.type == 'Z') note_passage();
     client_.stream->out += piece.raw;
-    if (piece.type == 'Z' && conversation_.at_safe_point())
-      ++hub_.counts.ports[service()].transactions;
+    if (piece.type != 'Z') return;
+    note_passage();
+    note_position();
+    must_not_repeat_ &= conversation_.has_open_work();
+    if (conversation_.at_safe_point()) ++hub_.counts.ports[service()].transactions;
   } else if (is<Syncing>() && piece.type == 'Z' && piece.body == "I") {
     conversation_.synced();
     note_passage();
@@ -163,21 +176,6 @@ void Relay::take_answer(const Piece& piece) {
   } else if (piece.type != 'N') {
     violation("the server has sent an unexpected message");
   }
-}
-
-// `error`: the server's 57P01, if it has sent one.
-void Relay::server_has_ended(const ServerError* error) {
-  if (error == nullptr && (leaves_ || client_.stream->ended)) return end("", "");
-  if (error == nullptr) throw Obstacle(Reason::server_lost, backend_.stream->failure);
-
-  // Only a session that was parked in a hold knows that the next server has all its commits.
-  const auto* parked = std::get_if<Parked>(&stage_);
-  if (const auto reason = obstacle(); reason && (parked != nullptr || stays()))
-    throw Obstacle(*reason, backend_.state.obstacle_detail());
-  if (is<Relaying>() || is<Restored>() || conversation_.unanswered()) throw Obstacle(Reason::busy);
-  if (backend_.state.listens() && (parked == nullptr || parked->flushed_in == 0))
-    throw Obstacle(Reason::notifications);
-  backend_.stream.reset();
 }
 
 // Returns false if a connection has ended only now.
@@ -207,24 +205,32 @@ void Relay::close(Reason reason, const std::string& detail) {
                        detail.empty() ? "" : " (" + detail + ")"));
 
   // A request may have been done, unless the server itself has said that it ends the session.
-  const bool unknown = conversation_.unanswered() && reason != Reason::busy;
-  end(unknown ? "08006" : "57P01", fmt::format("terminating connection because {}", sentence));
+  std::optional<Failure> failure;
+  if (absence_ || reason != Reason::busy)
+    failure = failure_for(absence_ ? absence_->outcome : Outcome::unknown);
+  if (awaits_verdict()) ++hub_.counts.interrupted.back();
+  end("57P01", fmt::format("terminating connection because {}", sentence), failure);
 }
 
-void Relay::end(std::string_view code, const std::string& text) {
+void Relay::end(std::string_view code, const std::string& text, std::optional<Failure> failure) {
   finished = true;
   const bool tells = !code.empty() && !conversation_.within_answer();
-  if (tells && conversation_.unanswered()) {
-    fail_and_say_farewell(
-        hub_, std::move(client_.stream), client_.framer, conversation_, code, text);
+  const bool runs = conversation_.unanswered();
+  auto fatal = tells ? error_message("FATAL", code, text) : "";
+  if (tells && conversation_.has_open_work()) {
+    auto failures = conversation_.fail_open_requests(
+        error_message("ERROR", failure ? failure->code : code, failure ? failure->text : text));
+    client_.stream->out += failures.now;
+    say_farewell_later(
+        hub_, std::move(client_.stream), client_.framer, failures.remainder, std::move(fatal));
   } else {
-    if (tells) client_.stream->out += error_message("FATAL", code, text);
+    client_.stream->out += fatal;
     say_farewell(hub_, std::move(client_.stream));
   }
 
   // A request that is still in the buffer must not run after the client was told of the end.
   if (auto stream = std::move(backend_.stream); stream && (code.empty() || stream->out.empty())) {
-    if (!conversation_.unanswered()) stream->out += message('X');
+    if (!runs) stream->out += message('X');
     say_farewell(hub_, std::move(stream));
   }
   stage_ = Relaying();
@@ -236,9 +242,10 @@ void Relay::report(Progress& progress, Counts& counts) const {
   if (finished) return;
   auto& port = counts.ports[service()];
   const bool is_held = order_ != Order::go || !is<Relaying>();
-  ++(is_held && !client_.stream->in.empty() && !runs_request() ? port.waiting : port.active);
+  ++(is_held && has_request() && !runs_request() ? port.waiting : port.active);
   if (!backend_.stream) {
-    if (backend_.state.goes_first()) progress.resumed = 0;
+    if (sleeps()) ++port.sleeping;
+    if (goes_first()) progress.resumed = 0;
     return;
   }
 

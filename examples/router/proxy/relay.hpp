@@ -8,12 +8,14 @@
 #include "proxy/arrival.hpp"
 #include "proxy/farewell.hpp"
 #include "proxy/passage.hpp"
+#include "proxy/verdict.hpp"
 
 namespace router::proxy {
 
 class Relay final : public Task {
  public:
   Relay(Hub& hub, Client client, Backend backend, Parameters reported);
+  ~Relay() override;
   void advance() override;
   // Tells the client the reason, and counts it.
   void close(Reason reason, const std::string& detail = "");
@@ -25,7 +27,17 @@ class Relay final : public Task {
   bool runs_request() const { return is<Relaying>() && conversation_.unanswered(); }
   // Answers a request that the server has not seen with 57014, unless it may begin a transaction.
   void cancel_held_request();
+  void note_cancel() { must_not_repeat_ |= conversation_.has_open_work(); }
   Seats cancels;  // under way to the server
+
+  bool can_sleep() const;
+  void fall_asleep();
+  // Such a session has no server, and needs none.
+  bool sleeps() const {
+    return wakes() && client_.stream && client_.stream->in.empty() && !client_.stream->ended;
+  }
+  // True if new logins must wait for this session.
+  bool is_on_its_way() const { return absence_ && !wakes(); }
 
   // Adds this session to the sums of all sessions.
   void report(Progress& progress, Counts& counts) const;
@@ -42,7 +54,7 @@ class Relay final : public Task {
   struct Syncing {
     int hold;  // in which it collects the last notifications; 0: it ends the client's batch
   };
-  // At a safe point. The server may have stopped.
+  // At a safe point, or without a server.
   struct Parked {
     int flushed_in;  // the hold in which the session got its last notifications
   };
@@ -50,7 +62,10 @@ class Relay final : public Task {
     Restoring(Seat seat, Relay& relay);
     std::optional<Seat> turn;  // none while the new server is behind
     Dial dial;
-    std::optional<Time> answer_due;  // set while the request is open
+    enum class Step { verdict, state, transaction, done } step = Step::verdict;
+    Conversation talk;               // of the proxy with the new server
+    std::optional<Time> answer_due;  // set while a request is open
+    std::string error;               // the SQLSTATE of its answer
     std::optional<Time> behind_since;
     Time next_request{};
     std::string notifications;
@@ -71,8 +86,19 @@ class Relay final : public Task {
     Time next_try{};                // after Reason::behind
     Duration between_tries{250};
   };
-  // The rest of a cancelled request.
-  enum class Discard { nothing, message, batch };
+  // The time without a server connection.
+  struct Absence {
+    enum class Cause { stop, loss, sleep } cause;
+    Time began;
+    std::optional<std::string> withheld{};  // the last answers, until the verdict
+    Outcome outcome = Outcome::unknown;     // of the requests that are still open
+    std::string statements{};               // see Settlement
+    int broken_restores = 0;
+  };
+  bool has_request() const { return !client_.stream->in.empty() || conversation_.has_open_work(); }
+  bool wakes() const { return absence_ && absence_->cause == Absence::Cause::sleep; }
+  bool awaits_verdict() const { return absence_ && absence_->withheld; }
+  bool goes_first() const { return backend_.state.goes_first() && !awaits_verdict(); }
 
   // relay.cpp
   void step();
@@ -83,11 +109,20 @@ class Relay final : public Task {
   void discard_requests();
   void read_answers();
   void take_answer(const Piece& piece);
-  void server_has_ended(const ServerError* error);
+  void note_position();
+  void join_server();
   bool flush();
-  void end(std::string_view code, const std::string& text);
+  // `failure`: for the open requests, if they are not to get the same code and text.
+  void end(std::string_view code, const std::string& text, std::optional<Failure> failure = {});
   std::optional<Piece> next_request() const { return client_.framer.peek(client_.stream->in); }
   const Upstream& server() const { return hub_.plan.server(backend_.endpoint); }
+
+  // loss.cpp
+  void check_server();
+  bool leaves_stopping_server(bool is_shutdown);
+  void leave_server(Absence::Cause cause);
+  void lose_server(bool is_suspect);
+  void settle_requests(const Evidence& evidence);
 
   // move.cpp
   std::optional<Reason> obstacle() const;
@@ -100,7 +135,11 @@ class Relay final : public Task {
   bool may_restore() const;
   void restore(Restoring& restoring);
   bool is_restored(Restoring& restoring);
-  void read_restore_answers(Restoring& restoring);
+  bool accepts_server(Restoring& restoring);
+  std::optional<Position> needed_position() const;
+  bool send_next_request(Restoring& restoring);
+  bool read_restore_answers(Restoring& restoring);
+  void take_restore_result(Restoring& restoring);
   void await_replay(Restoring& restoring);
   void adopt_new_server(Restoring& restoring);
   void await_turn(const Restored& restored);
@@ -113,7 +152,12 @@ class Relay final : public Task {
   std::variant<Relaying, Syncing, Parked, std::unique_ptr<Restoring>, Restored> stage_;
   Order order_ = Order::go;
   Episode episode_;
-  Discard discard_ = Discard::nothing;
+  std::unique_ptr<Absence> absence_;  // set while there is no server connection
+  Remainder remainder_;
+  std::shared_ptr<Run> run_;
+  std::uint64_t sent_after_ = 0;  // the WAL had reached this position before each open request
+  bool must_not_repeat_ = false;  // the open requests
+  std::list<Relay*>::iterator awake_;
   bool leaves_ = false;  // the client has sent Terminate
   Time last_answer_{};
   ListedClient listed_;

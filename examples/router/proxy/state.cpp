@@ -12,7 +12,7 @@ constexpr char report_message = '~';
 constexpr std::size_t entry_key_size = 9;
 // The module keeps each of three parts below 4 MB.
 constexpr std::size_t largest_report = 32 << 20;
-constexpr std::size_t most_names = 100'000, longest_statement_name = 4 * longest_name;
+constexpr std::size_t longest_statement_name = 4 * longest_name;
 
 enum class Part : char {
   position = 1,
@@ -25,10 +25,30 @@ enum class Part : char {
   server,
   obstacle,
   restored,
+  risks,
+  committing,
+  verdict,
 };
 
 std::string key_of(Part part, std::uint64_t number = 0) {
-  return static_cast<char>(part) + int32(number >> 32) + int32(number);
+  return static_cast<char>(part) + int64(number);
+}
+
+std::string entry_of(const std::string& key, std::string_view value) {
+  return (key + int32(value.size())).append(value);
+}
+
+std::string entry_of(const Position& position) {
+  return entry_of(key_of(Part::position),
+                  int32(position.major) + int32(position.timeline) + int64(position.lsn));
+}
+
+std::string parse_message(std::string_view name, const std::string& text) {
+  return message('P', zero_ended(name) + zero_ended(text) + int16(0));
+}
+
+std::string message_with(const std::string& entries) {
+  return parse_message("", "--spilo restore 1 " + hex(entries));
 }
 
 // A newer module can know further reasons.
@@ -40,55 +60,69 @@ Reason reason_with(std::string_view label) {
 
 }  // namespace
 
-std::string ask_for_reports(std::string_view startup, bool with_positions) {
+std::string ask_for_reports(std::string_view startup, bool for_reads) {
   return packet(std::string(startup.substr(4, startup.size() - 5)) + zero_ended("spilo.reports") +
-                zero_ended(with_positions ? "2" : "1") + '\0');
+                zero_ended(for_reads ? "2" : "1") + '\0');
 }
 
 bool SessionState::take(const Piece& piece, std::optional<std::string_view> parsed) {
-  if (piece.type == '1') count_parse(parsed);
-  if (piece.type == 'Z') names_.clear();
-  if (piece.type != report_message) return false;
-
-  if (piece.first && piece.last) {
-    apply(piece.body);
-  } else {
-    partial_report_ += piece.body;
-    if (partial_report_.size() > largest_report) violation("the server's report is too large");
-    if (piece.last) apply(std::exchange(partial_report_, {}));
+  if (piece.first) catch_up(parsed);
+  if (piece.type == report_message) {
+    report_ += piece.body;
+    report_is_whole_ = piece.last;
+    if (report_.size() > largest_report) violation("the server's report is too large");
+    return true;
   }
-  return true;
+
+  if (piece.type == 'Z') {
+    ++request_;
+    answers_ = 0;
+    committing_.clear();
+  } else if (piece.first && std::string_view("NSAE").find(piece.type) == std::string_view::npos) {
+    ++answers_;
+  }
+  return false;
 }
 
-// The module does not see the name in a Parse, so it reports the number of the ParseComplete.
-void SessionState::count_parse(std::optional<std::string_view> name) {
-  ++parses_;
-  if (!name || name->size() > longest_statement_name || names_.size() >= most_names)
-    lost_name_ = true;
-  else if (!name->empty())
-    names_.emplace(key_of(Part::parsed, parses_), *name);
-}
-
-void SessionState::apply(std::string_view report) {
-  Reader fields(report);
+void SessionState::catch_up(std::optional<std::string_view> parsed) {
+  if (!std::exchange(report_is_whole_, false)) return;
+  Reader fields(report_);
   if (fields.int32() != reports_++) violation("a report of the server is missing");
   while (!fields.rest().empty()) {
     const std::string key(fields.bytes(entry_key_size));
-    apply(key, fields.value().value_or(""));
+    apply(key, fields.value().value_or(""), parsed);
   }
+  report_.clear();
+  trim(report_);
 }
 
-void SessionState::apply(const std::string& key, std::string_view value) {
-  const auto part = static_cast<Part>(key.front());
-  const auto name = names_.find(key);
-  const bool is_unnamed = part == Part::parsed && name == names_.end();
+void SessionState::commit() {
+  if (!committing_.empty()) parts_[key_of(Part::settings)] = std::exchange(committing_, {});
+}
 
-  if (part == Part::server) {
-    server_start_ = hex(value);
+// The module does not see the name in a Parse, and reports that statement before its ParseComplete.
+void SessionState::apply(const std::string& key,
+                         std::string_view value,
+                         std::optional<std::string_view> name) {
+  const auto part = static_cast<Part>(key.front());
+  const bool is_unnamed = part == Part::parsed && name == "";
+  Reader fields(value);
+
+  if (part == Part::position) {
+    position_ = {fields.int32(), fields.int32(), fields.int64()};
+  } else if (part == Part::server) {
+    server_start_ = hex(fields.bytes(8));
+    server_run_ = server_start_ + hex(fields.bytes(8));
+    token_ = fields.rest();
+  } else if (part == Part::risks) {
+    risks_ = static_cast<unsigned char>(fields.bytes(1).front());
+  } else if (part == Part::committing) {
+    committing_ = value;
+  } else if (part == Part::verdict) {
+    verdict_ = value;
   } else if (part == Part::restored) {
     restore_ = value == "d" ? Restore::done : Restore::behind;
   } else if (part == Part::obstacle) {
-    Reader fields(value);
     obstacle_ = value.empty() ? std::nullopt : std::optional(reason_with(fields.text()));
     detail_ = value.empty() ? "" : fields.text();
   } else if (value.empty()) {
@@ -97,8 +131,10 @@ void SessionState::apply(const std::string& key, std::string_view value) {
   } else if (value.size() == 1 && (part == Part::parsed || part == Part::prepared)) {
     // Most clients never use their unnamed statement again. Such a use fails after a move.
     if (!is_unnamed) oversized_.insert(key);
+  } else if (part == Part::parsed && (!name || name->size() > longest_statement_name)) {
+    lost_name_ = true;
   } else if (part == Part::parsed) {
-    parts_[key] = zero_ended(is_unnamed ? "" : name->second).append(value);
+    parts_[key] = zero_ended(*name).append(value);
   } else {
     parts_[key] = value;
   }
@@ -127,12 +163,27 @@ std::optional<std::string_view> SessionState::text_of_statement(std::string_view
   return std::nullopt;
 }
 
-std::string SessionState::restore_request() const {
-  std::string entries;
-  for (const auto& [key, value] : parts_) entries.append(key + int32(value.size())).append(value);
-  auto request = message('P', '\0' + zero_ended("--spilo restore 1 " + hex(entries)) + int16(0));
+std::string SessionState::restore_request(std::optional<Position> needed) const {
+  auto entries = needed ? entry_of(*needed) : "";
+  for (const auto& [key, value] : parts_) entries += entry_of(key, value);
+  auto request = message_with(entries);
   if (!text_of_statement("")) request += message('C', 'S' + zero_ended(""));
   return request + message('S');
+}
+
+std::string SessionState::verdict_request(const Position& needed, std::uint64_t since) const {
+  const auto question = int32(needed.major) + int64(since) + int64(request_) + token_;
+  return message_with(entry_of(needed) + entry_of(key_of(Part::verdict), question)) + message('S');
+}
+
+// A Query would drop the unnamed statement.
+std::string request_after_loss(const std::string& statements, char status) {
+  if (status == 'I') return statements.empty() ? "" : statements + message('S');
+  const auto name = zero_ended("spilo.lost");
+  return statements + parse_message("spilo.lost", "BEGIN /* spilo: lost */") +
+         message('B', name + name + int16(0) + int16(0) + int16(0)) +
+         message('E', name + int32(0)) + message('C', 'P' + name) + message('C', 'S' + name) +
+         (status == 'E' ? message('D', 'P' + name) : "") + message('S');
 }
 
 }  // namespace router::proxy

@@ -11,18 +11,39 @@
 
 namespace router::proxy {
 
+// The module sends this message if the session ends because its whole server does.
+inline constexpr char last_word_message = '!';
+enum class LastWord : char { none, crash_of_another = 'c', shutdown = 's' };
+
+enum class Risk { unsettled = 1, unconfirmed = 2, unmarked = 4, has_effects = 8 };
+
+// A place in the history of a cluster.
+struct Position {
+  std::uint32_t major = 0, timeline = 0;
+  std::uint64_t lsn = 0;
+  auto operator<=>(const Position&) const = default;
+};
+
 // Adds the request for reports to a startup packet. It comes last, so it overrides the client's.
-// With positions, a restore succeeds only on a server that has what the session may have read.
-std::string ask_for_reports(std::string_view startup, bool with_positions);
+std::string ask_for_reports(std::string_view startup, bool for_reads);
 
 class SessionState {
  public:
-  // Call this for each piece from the server. Returns true for a report, which no client may get.
+  // Call this for each piece from the server. Returns true for a report, which no client may get. A
+  // report takes effect with the message after it.
   // `parsed`: the name in the oldest Parse without an answer, if the caller knows it.
   bool take(const Piece& piece, std::optional<std::string_view> parsed = "");
+  // Lets the last report take effect without such a message.
+  void catch_up(std::optional<std::string_view> parsed);
+  // The transaction has committed whose settings the server has reported before its commit.
+  void commit();
 
   bool has_module() const { return !server_start_.empty(); }
   const std::string& server_start() const { return server_start_; }  // in hexadecimal
+  // Unlike server_start(), this changes in a restart after a crash.
+  const std::string& server_run() const { return server_run_; }
+  const Position& position() const { return position_; }
+  bool has(Risk risk) const { return (risks_ & static_cast<int>(risk)) != 0; }
   std::optional<Reason> obstacle() const;
   const std::string& obstacle_detail() const { return detail_; }
   bool listens() const;
@@ -31,28 +52,41 @@ class SessionState {
   bool goes_first() const { return listens() || has_locks(); }
   std::optional<std::string_view> text_of_statement(std::string_view name) const;
 
-  // The messages that make this state on a new connection. They end with one Sync.
-  std::string restore_request() const;
+  // The module counts the same: see Marker.
+  std::uint64_t request() const { return request_; }
+  std::uint64_t answers() const { return answers_; }
+  std::uint32_t reports() const { return reports_; }
+
+  // Each of these is a batch for a new connection, and has no effect on a server that lacks `needed`.
+  std::string restore_request(std::optional<Position> needed) const;
+  // Asks for the markers of the open requests, which were sent after the WAL had reached `since`.
+  std::string verdict_request(const Position& needed, std::uint64_t since) const;
   // What the server has made of the last such request on this connection.
   enum class Restore { none, behind, done };
   Restore restore() const { return restore_; }
+  const std::optional<std::string>& verdict() const { return verdict_; }
 
  private:
-  void count_parse(std::optional<std::string_view> name);
-  void apply(std::string_view report);
-  void apply(const std::string& key, std::string_view value);
+  void apply(const std::string& key, std::string_view value, std::optional<std::string_view> name);
 
-  std::string partial_report_;
+  std::string report_;  // without effect so far
+  bool report_is_whole_ = false;
   std::uint32_t reports_ = 0;
-  std::uint64_t parses_ = 0;
-  std::map<std::string, std::string> names_;  // of the statements since the last ReadyForQuery
+  std::uint64_t request_ = 0, answers_ = 0;
   bool lost_name_ = false;
 
   std::map<std::string, std::string> parts_;  // by kind and number
   std::set<std::string> oversized_;           // statements
-  std::string server_start_, detail_;
+  std::string server_start_, server_run_, token_, detail_, committing_;
+  Position position_;
+  int risks_ = 0;
   std::optional<Reason> obstacle_;
   Restore restore_ = Restore::none;
+  std::optional<std::string> verdict_;
 };
+
+// The batch that follows a restore: the statements, and then a transaction of this status that can
+// only be rolled back. Empty if it is not needed.
+std::string request_after_loss(const std::string& statements, char status);
 
 }  // namespace router::proxy

@@ -14,7 +14,6 @@
 namespace router::proxy {
 namespace {
 
-constexpr std::size_t idle_capacity = 2048;
 constexpr std::uint32_t longest_silence_ms = 25'000;  // as with the keepalives
 
 bool would_block() {
@@ -24,10 +23,6 @@ bool would_block() {
 void reset_at_close(int socket, bool resets) {
   const linger option{.l_onoff = resets ? 1 : 0, .l_linger = 0};
   ::setsockopt(socket, SOL_SOCKET, SO_LINGER, &option, sizeof option);
-}
-
-void trim(std::string& buffer) {
-  if (buffer.empty() && buffer.capacity() > idle_capacity) buffer.shrink_to_fit();
 }
 
 }  // namespace

@@ -27,7 +27,7 @@ class Trials::Trial final : public Task {
  public:
   Trial(Hub& hub, Identity identity, Seat seat)
       : hub_(hub), identity_(std::move(identity)), seat_(std::move(seat)) {
-    dial_.emplace(hub, *this, Service::session, identity_, Dial::For::move);
+    dial_.emplace(hub, *this, Service::session, identity_, Dial::For::trial);
   }
 
   void advance() override {

@@ -52,6 +52,10 @@ std::string int32(std::size_t number) {
   return int16(number >> 16) + int16(number);
 }
 
+std::string int64(std::uint64_t number) {
+  return int32(number >> 32) + int32(number);
+}
+
 std::string zero_ended(std::string_view text) {
   return std::string(text) + '\0';
 }
@@ -75,6 +79,8 @@ ServerError::ServerError(std::string_view body) {
     const auto field = body.substr(0, body.find('\0'));
     const auto content = field.substr(1);
     if (field.front() == 'V') fatal = content == "FATAL" || content == "PANIC";
+    if (field.front() == 'V') panic = content == "PANIC";
+    if (field.front() == 'R') routine = content;
     if (field.front() == 'C') code = content;
     if (field.front() == 'M') text = content;
     body.remove_prefix(std::min(field.size() + 1, body.size()));

@@ -36,6 +36,10 @@ class Reader {
   std::string_view bytes(std::size_t count);
   std::uint32_t int16() { return number(2); }
   std::uint32_t int32() { return number(4); }
+  std::uint64_t int64() {
+    const std::uint64_t high = int32();
+    return high << 32 | int32();
+  }
   std::string_view text();                  // up to a zero byte
   std::optional<std::string_view> value();  // after its length; none for NULL
   std::string_view rest() const { return rest_; }
@@ -47,6 +51,7 @@ class Reader {
 
 std::string int16(std::size_t number);
 std::string int32(std::size_t number);
+std::string int64(std::uint64_t number);
 std::string zero_ended(std::string_view text);
 std::string message(char type, std::string_view body = {});
 // The first packets of a connection have no type.
@@ -55,13 +60,19 @@ std::string error_message(std::string_view severity, std::string_view code, std:
 
 struct ServerError {
   explicit ServerError(std::string_view body);  // tolerates a cut message
-  bool fatal = false;
-  std::string code, text;
+  bool fatal = false, panic = false;
+  std::string code, text, routine;
 };
 
 // Query, FunctionCall and Sync.
 inline bool gets_ready_for_query(char request) {
   return request == 'Q' || request == 'F' || request == 'S';
+}
+
+// Frees the memory of an empty buffer that has grown.
+inline void trim(std::string& buffer) {
+  constexpr std::size_t idle_capacity = 2048;
+  if (buffer.empty() && buffer.capacity() > idle_capacity) buffer.shrink_to_fit();
 }
 
 // A message, or a part of a long one.

@@ -1,0 +1,114 @@
+// The steps of a Relay when its server connection ends, or is given up for a sleep.
+#include "proxy/relay.hpp"
+
+namespace router::proxy {
+namespace {
+
+// A client that has just got an answer often has more to say.
+constexpr Duration silence_before_sleep{100};
+
+std::size_t counter_of(Outcome outcome, char status) {
+  // Inside a transaction, the new server fails the request that it gets again.
+  if (outcome == Outcome::repeated) return status == 'I' ? 0 : 1;
+  if (outcome == Outcome::rolled_back) return 1;
+  return outcome == Outcome::committed ? 2 : 3;
+}
+
+}  // namespace
+
+// Looks for the end of the connection in the answers that the client has not got.
+void Relay::check_server() {
+  auto& stream = *backend_.stream;
+  std::optional<Piece> last;
+  std::size_t withheld = 0;
+  for (auto framer = backend_.framer;
+       (last = framer.peek(std::string_view(stream.in).substr(withheld))) &&
+       !ends_connection(*last);
+       withheld += last->raw.size())
+    framer.take(*last);
+  if (!last && !stream.ended && order_ != Order::abandon) return;
+  if (leaves_ || client_.stream->ended) return end("", "");
+
+  const auto fatal = last && last->type == 'E' ? ServerError(last->body) : ServerError("");
+  const auto word = last && last->type != 'E'
+                        ? static_cast<LastWord>(Reader(last->body).bytes(1)[0])
+                        : LastWord::none;
+  const bool stops = word == LastWord::shutdown || (fatal.code == "57P01" && order_ != Order::go);
+  if (fatal.fatal && !fatal.panic && !stops) {
+    // Only this session ends, and the client gets the server's own message.
+    if (conversation_.unanswered()) return end(fatal.code, fatal.text);
+    client_.stream->out += last->raw;
+    return end("", "");
+  }
+
+  if (stops && leaves_stopping_server(word == LastWord::shutdown)) return;
+  // A session that crashes says nothing. On a silent machine, none does.
+  const bool is_cleared = word == LastWord::crash_of_another || (!last && !stream.ended);
+  stream.in.resize(withheld);
+  lose_server(!is_cleared);
+}
+
+// Only a session that was parked in a hold knows that the next server has all its commits.
+bool Relay::leaves_stopping_server(bool is_shutdown) {
+  const auto* parked = std::get_if<Parked>(&stage_);
+  if (const auto reason = obstacle(); reason && (parked != nullptr || stays()))
+    throw Obstacle(*reason, backend_.state.obstacle_detail());
+  if (is<Relaying>() || is<Restored>() || conversation_.unanswered()) {
+    if (is_shutdown) return false;
+    throw Obstacle(Reason::busy);
+  }
+  if (backend_.state.listens() && (parked == nullptr || parked->flushed_in == 0))
+    throw Obstacle(Reason::notifications);
+  leave_server(Absence::Cause::stop);
+  return true;
+}
+
+void Relay::leave_server(Absence::Cause cause) {
+  backend_.stream.reset();
+  absence_ = std::make_unique<Absence>(Absence{.cause = cause, .began = clock_now()});
+  hub_.awake.erase(std::exchange(awake_, hub_.awake.end()));
+  listed_.clear();
+  if (cause != Absence::Cause::stop || is<Syncing>()) stage_ = Parked{0};
+  hub_.review_soon();
+}
+
+void Relay::lose_server(bool is_suspect) {
+  if (conversation_.within_answer()) throw Obstacle(Reason::server_lost, backend_.stream->failure);
+  auto withheld = std::move(backend_.stream->in);
+  leave_server(Absence::Cause::loss);
+  must_not_repeat_ |= is_suspect;
+
+  const auto evidence = own_evidence(conversation_, backend_.state, withheld);
+  absence_->withheld = std::move(withheld);
+  if (evidence) settle_requests(*evidence);
+}
+
+void Relay::settle_requests(const Evidence& evidence) {
+  const auto withheld = *std::exchange(absence_->withheld, std::nullopt);
+  auto settlement = settle(conversation_, backend_.state, withheld, evidence, must_not_repeat_);
+  client_.stream->out += settlement.answers;
+  for (const auto outcome : settlement.outcomes)
+    ++hub_.counts.interrupted.at(counter_of(outcome, conversation_.status()));
+  if (!settlement.outcomes.empty()) absence_->outcome = settlement.outcomes.back();
+  if (settlement.end) throw Obstacle(*settlement.end, backend_.state.obstacle_detail());
+
+  if (!settlement.remainder.is_over()) remainder_ = std::move(settlement.remainder);
+  absence_->statements = std::move(settlement.statements);
+  must_not_repeat_ = conversation_.has_open_work();
+  note_passage();
+}
+
+bool Relay::can_sleep() const {
+  return !finished && is<Relaying>() && order_ == Order::go && conversation_.at_safe_point() &&
+         client_.stream->in.empty() && backend_.stream->in.empty() && remainder_.is_over() &&
+         cancels.taken() == 0 && clock_now() >= last_answer_ + silence_before_sleep &&
+         !backend_.state.obstacle() && !backend_.state.goes_first();
+}
+
+void Relay::fall_asleep() {
+  backend_.stream->out += message('X');
+  say_farewell(hub_, std::move(backend_.stream));
+  leave_server(Absence::Cause::sleep);
+}
+
+}  // namespace router::proxy

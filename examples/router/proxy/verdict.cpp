@@ -1,0 +1,249 @@
+#include "proxy/verdict.hpp"
+
+#include "proxy/hints.hpp"
+
+namespace router::proxy {
+namespace {
+
+constexpr std::size_t server_buffer = 8192;  // PostgreSQL keeps back as much by itself
+
+using Kind = Marker::Kind;
+
+// Calls `use` for each whole message.
+template <class Use>
+void for_each_message(std::string_view bytes, Use use) {
+  for (auto piece = Framer().peek(bytes, longest_message); piece && use(*piece);
+       piece = Framer().peek(bytes, longest_message))
+    bytes.remove_prefix(piece->raw.size());
+}
+
+// The session as it would be if the request had been answered up to its commit.
+struct Completion {
+  Completion(Conversation talk, SessionState known, std::string_view withheld, const Marker& marker)
+      : conversation(std::move(talk)), state(std::move(known)) {
+    for_each_message(withheld, [&](const Piece& piece) {
+      if (!state.take(piece, conversation.awaited_parse())) pass(piece);
+      return true;
+    });
+    state.catch_up(conversation.awaited_parse());
+    has_state = state.reports() >= marker.reports;
+    is_whole = state.answers() >= marker.sent;
+    if (!is_whole) return;
+
+    const auto arrived = state.answers() - marker.sent;
+    for (auto at = arrived; at < marker.tail.size(); ++at) pass_from_tail(marker.tail[at]);
+    const char next = conversation.awaited();
+    ends = marker.kind == Kind::final ? gets_ready_for_query(next)
+                                      : arrived <= marker.tail.size() && (next == 'S' || next == 0);
+  }
+
+  void pass(const Piece& piece) {
+    conversation.from_server(piece);
+    answers += piece.raw;
+  }
+
+  // No report has shown the effect of such a Parse or Close.
+  void pass_from_tail(const std::string& answer) {
+    const auto journal = conversation.journal();
+    if (answer.front() == '1' || answer.front() == '3') {
+      const auto request = journal ? Framer().peek(*journal, longest_message) : std::nullopt;
+      const auto name = conversation.awaited_parse();
+      if (name) statements += message('C', 'S' + zero_ended(*name));
+      if (request) statements += request->raw;
+      has_state &= request.has_value();
+    }
+    pass(*Framer().peek(answer));
+  }
+
+  void finish() {
+    state.commit();
+    if (conversation.awaited() == 0) return conversation.commit_open_batch();
+    const auto ready = message('Z', "I");
+    state.take(*Framer().peek(ready));
+    pass(*Framer().peek(ready));
+  }
+
+  Conversation conversation;
+  SessionState state;
+  std::string answers, statements;
+  bool is_whole = false, ends = false, has_state = false;
+};
+
+void fail_requests(Conversation& conversation, const SessionState& state, Settlement& settlement) {
+  const auto [code, text] = failure_for(settlement.outcomes.back());
+  const bool begins = settlement.outcomes.back() == Outcome::rolled_back &&
+                      begins_transaction(conversation.journal().value_or(""), state);
+  auto failures = conversation.fail_open_requests(error_message("ERROR", code, text), begins);
+  settlement.answers += failures.now;
+  settlement.remainder = std::move(failures.remainder);
+}
+
+}  // namespace
+
+std::vector<Marker> markers_in(std::string_view verdict) {
+  std::vector<Marker> markers;
+  for (Reader fields(verdict); !fields.rest().empty();) {
+    auto& marker = markers.emplace_back();
+    marker.request = fields.int64();
+    marker.kind = static_cast<Kind>(fields.bytes(1).front());
+    marker.reports = fields.int32();
+    marker.sent = fields.int64();
+    for (Reader tail(fields.value().value_or("")); !tail.rest().empty();) {
+      const char type = tail.bytes(1).front();
+      marker.tail.push_back(message(type, type == 'C' ? zero_ended(tail.text()) : ""));
+    }
+  }
+  return markers;
+}
+
+Outcome outcome_of(const Facts& facts) {
+  if (!facts.has_evidence) return Outcome::unknown;
+  switch (facts.marker) {
+    case Kind::none:
+      break;
+    case Kind::final:
+      if (!facts.has_whole_answer) return Outcome::without_rows;
+      return facts.ends_with_commit ? Outcome::committed : Outcome::unknown;
+    case Kind::execute:
+      return facts.has_whole_answer && facts.ends_with_commit ? Outcome::committed
+                                                              : Outcome::partial;
+    case Kind::partial:
+      return Outcome::partial;
+    case Kind::outside:
+      return Outcome::outside;
+    default:
+      return Outcome::unknown;
+  }
+
+  // The commit of a later request can include this one.
+  if (facts.has_later_marker) return Outcome::unknown;
+  const bool is_harmless = !facts.is_suspect || facts.only_controls_transaction;
+  return facts.can_be_sent_again && is_harmless ? Outcome::repeated : Outcome::rolled_back;
+}
+
+Failure failure_for(Outcome outcome) {
+  switch (outcome) {
+    case Outcome::repeated:
+    case Outcome::rolled_back:
+      return {"40001", "the transaction was rolled back, because its server has failed"};
+    case Outcome::without_rows:
+      return {"08007", "the request has committed, but its result was lost with its server"};
+    case Outcome::partial:
+      return {"08007", "the request has committed partly before its server failed"};
+    case Outcome::outside:
+      return {"08007",
+              "the request may have acted outside its transaction before its server failed"};
+    default:
+      return {"08007",
+              "the request's server has failed, and it is unknown whether it has committed"};
+  }
+}
+
+std::optional<Reason> obstacle_after_loss(const SessionState& state) {
+  if (const auto reason = state.obstacle()) return reason;
+  if (state.has_locks()) return Reason::advisory_lock;
+  if (state.listens()) return Reason::notifications;
+  if (state.has(Risk::unsettled)) return Reason::busy;
+  if (state.has(Risk::unconfirmed)) return Reason::lost_commit;
+  return std::nullopt;
+}
+
+Settlement settle(Conversation& conversation,
+                  SessionState& state,
+                  std::string_view withheld,
+                  const Evidence& evidence,
+                  bool is_suspect) {
+  Settlement result{.end = obstacle_after_loss(state)};
+  const auto end_if = [&](bool condition, Reason reason) {
+    if (condition && !result.end) result.end = reason;
+  };
+
+  const std::size_t count = evidence ? evidence->size() : 0;
+  for (std::size_t next = 0; conversation.has_open_work(); ++next) {
+    const bool is_marked = next < count && evidence->at(next).request == state.request();
+    const auto& marker = is_marked ? evidence->at(next) : Marker();
+    std::optional<Completion> completion;
+    if (is_marked) completion.emplace(conversation, state, std::exchange(withheld, {}), marker);
+    // A commit without a marker can still have kept a SET.
+    end_if(!is_marked && conversation.shown().commit, Reason::busy);
+
+    const auto journal = conversation.journal();
+    const auto& shown = conversation.shown();
+    const bool has_later_marker = next + (is_marked ? 1 : 0) < count;
+    const auto outcome = result.outcomes.emplace_back(outcome_of({
+        .has_evidence = evidence.has_value(),
+        .marker = marker.kind,
+        .has_later_marker = has_later_marker,
+        .has_whole_answer = completion && completion->is_whole,
+        .ends_with_commit = completion && completion->ends,
+        .can_be_sent_again = !result.end && journal && !shown.result && !shown.parameters,
+        .is_suspect = is_suspect,
+        .only_controls_transaction = journal && only_controls_transaction(*journal, state),
+    }));
+
+    if (outcome == Outcome::repeated) break;
+    if (outcome == Outcome::committed) {
+      completion->finish();
+      conversation = std::move(completion->conversation);
+      state = std::move(completion->state);
+      result.answers += completion->answers;
+      result.statements += completion->statements;
+      if (!result.end) result.end = obstacle_after_loss(state);
+      end_if(!completion->has_state, Reason::busy);
+      continue;
+    }
+
+    if (outcome == Outcome::without_rows) {
+      // The error must not reach a later request, which may have committed nothing.
+      if (conversation.has_several_batches()) result.outcomes.back() = Outcome::unknown;
+      end_if(conversation.has_several_batches() || conversation.status() != 'I' ||
+                 conversation.shown().begin || state.reports() < marker.reports,
+             Reason::server_lost);
+      state.commit();
+    } else {
+      end_if(outcome != Outcome::rolled_back, Reason::server_lost);
+    }
+    if (!result.end) fail_requests(conversation, state, result);
+    break;
+  }
+  return result;
+}
+
+std::optional<Evidence> own_evidence(const Conversation& conversation,
+                                     SessionState state,
+                                     std::string_view withheld) {
+  if (!conversation.has_open_work()) return Evidence(std::in_place);
+  if (!state.has_module()) return Evidence();
+  if (!state.has(Risk::unmarked)) return std::nullopt;
+
+  for_each_message(withheld, [&](const Piece& piece) {
+    state.take(piece);
+    return true;
+  });
+  state.catch_up("");
+  return state.has(Risk::has_effects) ? Evidence() : Evidence(std::in_place);
+}
+
+std::size_t due_answers(const Conversation& conversation,
+                        const Framer& framer,
+                        std::string_view answers) {
+  if (!conversation.awaits_whole_answer() || !framer.between_messages() ||
+      answers.size() >= server_buffer)
+    return answers.size();
+
+  std::size_t due = 0, seen = 0;
+  for_each_message(answers, [&](const Piece& piece) {
+    if (ends_connection(piece)) return false;
+    seen += piece.raw.size();
+    if (std::string_view("D12CT~3ntIsV").find(piece.type) == std::string_view::npos) due = seen;
+    return true;
+  });
+  return due;
+}
+
+bool ends_connection(const Piece& piece) {
+  return piece.type == last_word_message ||
+         (piece.type == 'E' && piece.first && piece.last && ServerError(piece.body).fatal);
+}
+
+}  // namespace router::proxy

@@ -1,0 +1,49 @@
+// Tells the router that a session ends because its whole server does. A session that crashes says
+// nothing, so the router does not repeat its request.
+#include "module.h"
+
+#include "access/xact.h"
+#include "libpq/libpq.h"
+#include "miscadmin.h"
+#include "session.h"
+#include "storage/ipc.h"
+#include "storage/pmsignal.h"
+
+#define LAST_WORD_MESSAGE '!'
+#define CRASH_OF_ANOTHER 'c'
+#define POSSIBLE_CRASH_OF_OWN_WORKER 'w'
+#define SHUTDOWN 's'
+
+static struct sigaction previous_quit, previous_terminate;
+static volatile sig_atomic_t shuts_down, has_spoken;
+
+static void say(char word) {
+  if (has_spoken) return;
+  has_spoken = true;
+  send_message(LAST_WORD_MESSAGE, &word, 1);
+  pq_flush_if_writable();
+}
+
+// PostgreSQL's handler of SIGQUIT writes to the client in the same way.
+static void on_signal(int number, siginfo_t* info, void* context) {
+  if (number == SIGQUIT) say(IsInParallelMode() ? POSSIBLE_CRASH_OF_OWN_WORKER : CRASH_OF_ANOTHER);
+  if (number == SIGTERM && info->si_pid == PostmasterPid) shuts_down = true;
+  call_handler(number == SIGQUIT ? &previous_quit : &previous_terminate, number, info, context);
+}
+
+void say_last_word(void) {
+  if (shuts_down)
+    say(SHUTDOWN);
+  else if (!PostmasterIsAliveInternal())
+    say(CRASH_OF_ANOTHER);
+}
+
+static void on_exit_of_process(int code, Datum unused) {
+  say_last_word();
+}
+
+void prepare_last_word(void) {
+  intercept_signal(SIGQUIT, on_signal, &previous_quit);
+  intercept_signal(SIGTERM, on_signal, &previous_terminate);
+  before_shmem_exit(on_exit_of_process, 0);
+}
