@@ -303,6 +303,7 @@ kill_node() { # kills the agent, the guard and the server of a node at the same 
 cluster_destroy() {
   local node pid
   writer_stop
+  stop_router
   for node in "${NODES[@]}"; do
     [ -z "${SPILOD[$node]:-}" ] || kill -9 "${SPILOD[$node]}" 2>/dev/null
     ! pid=$(guard_pid "$node") || [ -z "$pid" ] || kill -9 "$pid" 2>/dev/null
@@ -312,6 +313,28 @@ cluster_destroy() {
   done
   store_stop
   [ -n "${KEEP_FILES:-}" ] || rm -rf "$WORK" 2>/dev/null || { sleep 1; rm -rf "$WORK"; }
+}
+
+# ---- a router -----------------------------------------------------------------------------------
+
+ROUTER_PID='' ROUTER_PORT=''
+# Gives each node the router's password. Call it before cluster_start.
+admit_router() { sed -i "s/^  authentication:/&\n    router: {password: $1}/" "$WORK"/n?.yml; }
+# start_router: $BIN/spilo-router admits the role `app` on ROUTER_PORT.
+start_router() {
+  local status_port
+  free_port ROUTER_PORT
+  free_port status_port
+  (become env SPILO_ROUTER_ACCESS='host postgres app 127.0.0.1/32 scram-sha-256' \
+    SPILO_ROUTER_RUN_DIR="$WORK/router" SPILO_ROUTER_SESSION_PORT="$ROUTER_PORT" \
+    SPILO_ROUTER_STATUS_LISTEN="127.0.0.1:$status_port" \
+    "$BIN/spilo-router" "$WORK/n1.yml" >"$WORK/router.log" 2>&1 </dev/null) &
+  ROUTER_PID=$!
+  wait_for 60 has_status "$status_port" /health || die "the router has not started"
+}
+stop_router() {
+  [ -z "$ROUTER_PID" ] || ! kill "$ROUTER_PID" 2>/dev/null || wait_for 30 gone "$ROUTER_PID"
+  ROUTER_PID=
 }
 
 # ---- the client that writes rows ----------------------------------------------------------------

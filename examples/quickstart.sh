@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Shows what libspilo does, on a fresh Debian 12 or 13 and from a clean clone, as root or as a user with sudo.
 # It installs missing packages, builds, and starts three PostgreSQL nodes and a client that keeps writing. Then it
-# switches over, kills a whole node, and kills another primary's agent. Each time it tells what the client noticed.
+# kills the primary's agent, switches over, and kills a whole node under clients of the router. It tells what they noticed.
 #
 #   examples/quickstart.sh [--store NAME] [--keep] [--build DIRECTORY]
 #
@@ -40,7 +40,7 @@ if [ -z "$build" ]; then
   build=$PWD/build
   title "build (the first time, about three minutes on two processors)"
   configure_preset default
-  with_progress cmake --build --preset default -j "$(compile_jobs)" --target spilod spiloctl spilo_writer
+  with_progress cmake --build --preset default -j "$(compile_jobs)" --target spilod spiloctl spilo_router spilo_writer
   echo "built into $build/bin"
 fi
 
@@ -51,7 +51,7 @@ WORK=$(mktemp -d /tmp/spilo-quickstart-XXXXXX)
 # If this script runs as root, the nodes run as another user. That user might have no access to our home directory, so copy the programs.
 mkdir "$WORK/bin"
 chmod 755 "$WORK" "$WORK/bin"
-cp "$build"/bin/{spilod,spilo-guard,spilo-module-*.so,spiloctl,spilo-writer} "$WORK/bin/"
+cp "$build"/bin/{spilod,spilo-guard,spilo-module-*.so,spiloctl,spilo-router,spilo-writer} "$WORK/bin/"
 BIN=$WORK/bin
 
 finish() {
@@ -62,6 +62,7 @@ finish() {
     echo "quickstart.sh: something went wrong; the end of each log:" >&2
     for node in "${NODES[@]}"; do tail -n 15 "$WORK/$node.log" | sed "s/^/$node: /" >&2; done
   fi
+  touch "$WORK/enough"
   cluster_destroy
   exit $status
 }
@@ -79,13 +80,14 @@ has_quorum() {
 
 title "three nodes on $store_title"
 cluster_create n1 n2 n3
+admit_router "$(random_password)"
 cluster_start
 wait_for 60 has_quorum || die "commits do not wait for the replicas after 60 s"
 ctl list
 
 title "a client writes, one row after the other, through whichever node is the primary"
 writer_start
-sleep "$TTL" # an agent takes no part in a failover during its first ttl
+wait_for 30 acks_grow 0 || die "the client can't write"
 echo "$(acks) rows are acknowledged so far"
 
 # tell SINCE TITLE: prints the write outage and the number of missing rows that the client has noticed since SINCE. A missing row is an error.
@@ -104,39 +106,70 @@ tell() {
   [ "$double" = 0 ] || die "two primaries at the same time: $report"
 }
 
-title "switchover"
+title "the primary's agent is killed with kill -9, its server still runs"
 find_leader
+old=$LEADER since=$(now)
+node_kill "$old" KILL
+wait_for $((LEASE + 30)) new_leader "$old" || die "no other node leads"
+echo "its guard: $(tail -n 1 "$WORK/$old/data.guard.log" | sed "s#$WORK/##")"
+node_start "$old"
+votes_from=$((SECONDS + TTL + 1)) # an agent takes no part in a failover during its first ttl
+tell "$since" "agent of $old killed, $LEADER leads:"
+
+title "switchover"
 old=$LEADER since=$(now)
 ctl switchover --force
 wait_for 30 new_leader "$old" || die "no other node leads"
 tell "$since" "switchover from $old to $LEADER:"
 
-title "the primary's whole node is killed with kill -9: agent, guard and server"
-find_leader
+# Each client sets its number once. It logs that number, the row's number and the SQLSTATE of each INSERT.
+statements() {
+  local n=0
+  echo "SET demo.client = $1;"
+  until [ -e "$WORK/enough" ] || [ ! -d "$WORK" ]; do
+    n=$((n + 1))
+    printf '%s\n' "INSERT INTO orders VALUES (current_setting('demo.client')::int, $n);" "\\echo $1 $n :SQLSTATE" || return 0
+    nap 0.05
+  done
+}
+clients=() password=$(random_password)
+start_client() {
+  statements "$1" 2>/dev/null | PGPASSWORD=$password "$PG_BIN/psql" -Xq "host=127.0.0.1 port=$ROUTER_PORT user=app dbname=postgres" \
+    >"$WORK/client$1.answers" 2>"$WORK/client$1.log" &
+  clients+=($!)
+}
+all_write() { # true if each client has rows on the present primary
+  [ "$(sql "$LEADER" "SELECT count(DISTINCT client) FROM orders WHERE at > '$1'")" = ${#clients[@]} ]
+}
+await_clients() { wait_for 30 all_write "$(sql "$LEADER" 'SELECT now()')" || die "a client can't write: $(cat "$WORK"/client*.log)"; }
+
+title "12 clients insert rows through spilo-router, and the primary's whole node is killed with kill -9"
+sql "$LEADER" "CREATE ROLE app LOGIN PASSWORD '$password';
+  CREATE TABLE orders (client int, n int, at timestamptz DEFAULT now()); GRANT ALL ON orders TO app"
+start_router
+for client in {1..12}; do start_client "$client"; done
+await_clients
+while [ $SECONDS -lt $votes_from ]; do nap 0.1; done
 old=$LEADER since=$(now)
-wait_for 30 acks_grow "$(acks)" || die "the client can't write"
 kill_node "$old"
 wait_for $((LEASE + 30)) new_leader "$old" || die "no other node leads"
 (cd "$WORK" && grep -E "revoking the lock of $old|fencing: .* of $old" n?.log | sort -t: -k2)
 node_start "$old"
+await_clients
+touch "$WORK/enough"
+closed=0
+for client in "${clients[@]}"; do wait_for 60 gone "$client" || die "a client hangs"; done
+for client in {1..12}; do ! grep -q 'connection to server was lost' "$WORK/client$client.log" || closed=$((closed + 1)); done
+stop_router
 tell "$since" "$old killed, $LEADER leads:"
 
-title "another primary's agent is killed with kill -9, its server still runs"
-find_leader
-old=$LEADER since=$(now)
-node_kill "$old" KILL
-wait_for $((TTL + 30)) new_leader "$old" || die "no other node leads"
-echo "its guard: $(tail -n 1 "$WORK/$old/data.guard.log" | sed "s#$WORK/##")"
-node_start "$old"
-tell "$since" "agent of $old killed, $LEADER leads:"
-
-cat <<'TEXT'
-
-No acknowledged row was lost, and at no time did two nodes acknowledge rows. If a leader's server and
-agent both refuse connections, a replica revokes the lock at once. A server without an agent, or a silent
-machine, keeps the lock until its lease expires. This needed no setting: by default,
-each commit waits for one of the two replicas.
-TEXT
+sql "$LEADER" "SELECT client || ' ' || n FROM orders" | sort >"$WORK/rows"
+answered() { awk -v code="$1" '$3 ~ code { print $1, $2 }' "$WORK"/client*.answers | sort; }
+inserts=$(answered . | wc -l) successes=$(answered 00000 | wc -l) rolled_back=$(answered 40001 | wc -l)
+lost=$(comm -23 <(answered 00000) "$WORK/rows" | wc -l)
+# An application repeats an INSERT after 40001, so such a row would be doubled, too.
+doubled=$(answered 40001 | sort - "$WORK/rows" | uniq -d | wc -l)
+[ $((lost + doubled)) = 0 ] || die "$lost rows are lost, and $doubled are doubled"
 
 title "the end"
 ctl list
@@ -169,3 +202,14 @@ To end it and to remove all of it:
   bash $WORK/end.sh
 TEXT
 fi
+
+cat <<TEXT
+
+No acknowledged row was lost, and at no time did two nodes acknowledge rows. This needed no setting.
+
+The primary was killed under ${#clients[@]} plain psql clients, which never reconnect or retry. Of their $inserts INSERTs:
+  errors           $((inserts - successes)), of these $rolled_back with SQLSTATE 40001: rolled back, and safe to repeat
+  closed sessions  $closed
+  lost rows        $lost
+  doubled rows     $doubled
+TEXT

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # Runs pgbench through spilo-router during a switchover, restarts and a crash. For each event it prints the errors,
 # the longest wait and the lost rows. It fails if a planned event causes an error, or if a row is lost.
-# It uses transaction pooling, which is safe only for some drivers: see libspilo/manual/connecting.md.
 # On a fresh Debian 12 or 13 it installs missing packages and builds. Run it as root or as a user with sudo.
 #
 #   examples/router/demo.sh [--build DIRECTORY]
@@ -13,7 +12,7 @@ build=""
 case "$#:${1:-}" in
   0:) ;;
   2:--build) build=$(realpath "$2") ;;
-  1:-h | 1:--help) sed -n '2,9p' "$0" | cut -c3-; exit 0 ;;
+  1:-h | 1:--help) sed -n '2,8p' "$0" | cut -c3-; exit 0 ;;
   *) echo "demo.sh: unknown arguments '$*'; see --help" >&2; exit 2 ;;
 esac
 cd "$(dirname "$0")/../.."
@@ -33,14 +32,13 @@ WORK=$(mktemp -d /tmp/spilo-router-demo-XXXXXX)
 BIN=$WORK/bin
 # The servers run as another user, who might have no access to the build directory.
 install -D -t "$BIN" "$build"/bin/{spilod,spilo-guard,spilo-module-*.so,spiloctl,spilo-router}
-router="" pgbench="" port="" status_port="" clients=8 failed=0
+pgbench="" clients=8 failed=0
 
 finish() {
   local status=$?
   set +e
   [ "$status" = 0 ] || tail -n 15 "$WORK"/*.log >&2
   [ -z "$pgbench" ] || kill "$pgbench"
-  [ -z "$router" ] || { kill "$router" && wait_for 30 gone "$router"; }
   cluster_destroy
   exit "$status"
 }
@@ -70,10 +68,10 @@ event() {
   gone "$pgbench" || kill -ALRM "$pgbench" # ends the run as its time limit would
   wait_for 60 gone "$pgbench" || die "a client hangs"
 
-  # pgbench logs each acknowledged commit with its client and its microseconds. A client stops at its first error.
-  errors=$(grep -c 'client [0-9]* .*aborted' "$WORK/pgbench.log" || :)
-  longest=$(awk '$3 > most { most = $3 } END { printf "%.2f", most / 1e6 }' "$WORK/commits.$pgbench")
-  lost=$(comm -23 <(awk '{ print $1 "|" ++count[$1] }' "$WORK/commits.$pgbench" | sort) <(app 'TABLE demo' | sort) | wc -l)
+  # pgbench logs each transaction with its client, and its microseconds or `failed` for 40001. A client stops at any other error.
+  errors=$(cat "$WORK"/{pgbench.log,"commits.$pgbench"} | grep -cE 'client [0-9]* .*aborted|^[0-9 ]+failed' || :)
+  longest=$(awk '$3 + 0 > most { most = $3 } END { printf "%.2f", most / 1e6 }' "$WORK/commits.$pgbench")
+  lost=$(comm -23 <(awk '{ ++count[$1] } $3 != "failed" { print $1 "|" count[$1] }' "$WORK/commits.$pgbench" | sort) <(app 'TABLE demo' | sort) | wc -l)
   pgbench=""
   printf '%-26s %6s %11s s %10s\n' "$2" "$errors" "$longest" "$lost"
   if [ "$lost" != 0 ] || [[ $1 = planned && $errors != 0 ]]; then failed=1; fi
@@ -88,20 +86,14 @@ replace_leader() { # replace_leader COMMAND…: the command stops the leader's n
 
 say "starting three nodes with quorum commit, and a router"
 cluster_create n1 n2 n3
-sed -i 's/^  authentication:/&\n    router: {password: seKret-of-router}/' "$WORK"/n?.yml
+admit_router seKret-of-router
 cluster_start
 wait_for 60 is_healthy || die "commits do not wait for the replicas after 60 s"
 sql "$LEADER" "CREATE ROLE app LOGIN PASSWORD 'seKret-of-app'; CREATE TABLE demo (client int, n int); GRANT ALL ON demo TO app"
 
-free_port port
-free_port status_port
-(become env SPILO_ROUTER_ACCESS='host postgres app 127.0.0.1/32 scram-sha-256' SPILO_ROUTER_RUN_DIR="$WORK/router" \
-  SPILO_ROUTER_SESSION_PORT="$port" SPILO_ROUTER_STATUS_LISTEN="127.0.0.1:$status_port" \
-  "$BIN/spilo-router" "$WORK/n1.yml" >"$WORK/router.log" 2>&1) &
-router=$!
-wait_for 60 has_status "$status_port" /health || die "the router has not started"
+start_router
 
-export PGHOST=127.0.0.1 PGPORT=$port PGUSER=app PGPASSWORD=seKret-of-app PGDATABASE=postgres
+export PGHOST=127.0.0.1 PGPORT=$ROUTER_PORT PGUSER=app PGPASSWORD=seKret-of-app PGDATABASE=postgres
 # Each client sets its number and prepares its statements only once. The rows show that both last.
 cat >"$WORK/script.sql" <<'SQL'
 \if :n = 0

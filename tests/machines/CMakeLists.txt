@@ -9,6 +9,8 @@ endfunction()
 
 # This test only checks that the benchmark works. The measured times do not matter.
 spilo_machines(outages 1800 outages --rows leader alone-load --rounds 1)
+spilo_machines(sessions 3600 sessions --parts losses delayed)
+spilo_machines(crowd 1800 sessions --parts crowd)
 spilo_machines(history 3600 history)
 spilo_machines(zones 3600 zones)
 foreach(condition saturation loss-1 loss-5 delay leader-stalls link-stalls general-stalls cut-link)

@@ -100,6 +100,8 @@ class Client(threading.Thread):
 class Writer(Client):
     """Inserts rows with rising numbers. On a standby it waits for a promotion."""
 
+    stops_at_error = False
+
     def __init__(self, kind: str, string: Callable[[], str], commit: str = "") -> None:
         super().__init__(kind, string)
         self.number = next(NUMBERS)
@@ -132,7 +134,8 @@ def await_acks(writers: Sequence[Writer], count: int, timeline: int = 0) -> None
     marks = [len(writer.acks) for writer in writers]
 
     def is_done(writer: Writer, mark: int) -> bool:
-        return sum(ack.timeline >= timeline for ack in writer.acks[mark:]) >= count
+        has_given_up = writer.stops_at_error and bool(writer.errors)
+        return has_given_up or sum(ack.timeline >= timeline for ack in writer.acks[mark:]) >= count
 
     try:
         wait_until("each writer commits", lambda: all(map(is_done, writers, marks)), 0.05)

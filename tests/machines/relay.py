@@ -58,7 +58,10 @@ class Relay:
         while True:
             timeout = max(0, queue[0][0] - now()) if queue else None
             for port in select.select(list(sources), [], [], timeout)[0]:
-                frame = port.recv(1 << 17)
+                try:
+                    frame = port.recv(1 << 17)
+                except OSError:  # the machine has lost power
+                    continue
                 for link in self.links_of(sources[port], frame):
                     if any(now() < self.dropped_until[end] for end in link):
                         continue
@@ -69,7 +72,7 @@ class Relay:
 
             while queue and queue[0][0] <= now():
                 _, target, frame = heapq.heappop(queue)
-                with suppress(BlockingIOError):
+                with suppress(OSError):  # the queue is full, or the machine is off
                     self.ports[target].send(frame, socket.MSG_DONTWAIT)
 
 

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# run.sh BIN outages|steady|history|zones [OPTION…]: runs that program of this folder on the
-# machines of spilo-setup. Each program has --help. This script owns the machines, and runs the
+# run.sh BIN outages|sessions|steady|history|zones [OPTION…]: runs that program of this folder on
+# the machines of spilo-setup. Each program has --help. This script owns the machines, and runs the
 # program's orders: the functions below, and those of the files that it sources.
 # Exit status 77 (skipped): the machines need root or sudo, and systemd-nspawn.
 set -Eeuo pipefail
 top=$(cd "$(dirname "$0")/../.." && pwd)
 case ${2:-} in
-  outages | steady | history | zones) program=$top/tests/machines/$2.py ;;
+  outages | sessions | steady | history | zones) program=$top/tests/machines/$2.py ;;
   *) sed -n '2,5s/^# //p' "$0" >&2 && exit 2 ;;
 esac
 as_root=()
@@ -64,6 +64,10 @@ give_disk() {
   power_on "$1"
 }
 
+limit_connections() { # limit_connections NUMBER: before make_cluster
+  echo "bootstrap: {dcs: {postgresql: {parameters: {max_connections: $1}}}}" >>settings.yml
+}
+
 # make_cluster [DIRECTORY]: the five commands of the manual, and the application's machine 9.
 make_cluster() { make_zones "$*" "" "" ""; }
 
@@ -71,7 +75,7 @@ make_cluster() { make_zones "$*" "" "" ""; }
 make_zones() {
   local n zones=("${@:2}") machines=()
   # The machines of a test have no memory of their own, from which spilo-setup could size the cache.
-  echo 'postgresql: {parameters: {shared_buffers: 256MB}}' >settings.yml
+  echo 'postgresql: {parameters: {shared_buffers: 256MB}}' >>settings.yml
   [ ! -x "$newer_root/usr/bin/etcd" ] || other_etcd=$newer_root/usr/bin/etcd
   for n in $(seq ${#zones[@]}); do
     new_machine "$n" "n$n"

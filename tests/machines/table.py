@@ -9,6 +9,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 USUAL_WEIGHT = 4  # one share of the CPUs for each machine
+HEADER = (
+    "| | rounds | median | maximum | PostgreSQL alone (ratio) | errors | lost rows |",
+    "|---|---|---|---|---|---|---|",
+)
 
 
 @dataclass
@@ -58,10 +62,7 @@ class Record:
     def table(self, order: list[str]) -> str:
         """A row follows the text in `order` with which it begins."""
         rows = self.rows()
-        lines = [
-            "| | rounds | median | maximum | PostgreSQL alone (ratio) | errors | lost rows |",
-            "|---|---|---|---|---|---|---|",
-        ]
+        lines = list(HEADER)
         for row in dict.fromkeys(row for text in order for row in rows if row.startswith(text)):
             lines.append(line_of(rows[row], rows.get(rows[row][0].floor)))
         return "\n".join(lines)

@@ -22,6 +22,13 @@ spilo_router_story(sessions three_drivers=2 session_state session_survey cancell
 spilo_router_story(sessions_long session_drivers=20 session_state=2 session_boundaries session_cancels
   session_warnings session_locks=5 missed_primary session_reads random_sessions=25 session_crash
   session_logins without_module hung_proxy vanished_client)
+spilo_router_story(crashes strict_mode lost_machine restart_in_place sleeping_sessions lost_replica
+  broken_connection)
+spilo_router_story(crashes_long strict_mode killed_node crashed_worker missing_wal forced_failover
+  asynchronous_failover)
+spilo_router_story(random_crashes strict_mode seed=1 random_crashes=200)
+set_tests_properties(router_crashes router_crashes_long PROPERTIES ENVIRONMENT TTL=6)
+set_tests_properties(router_random_crashes PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600)
 spilo_router_story(holds stalled_work slow_restores stale_logins full_router)
 spilo_router_story(failback zones zone_reads failback failback_crashes=2)
 set_tests_properties(router_failback PROPERTIES ENVIRONMENT TTL=6)  # a failback waits at least a ttl
@@ -35,4 +42,5 @@ spilo_router_story(recipes drivers=5 migration recipes throughput=5)
 add_test(NAME router_demo COMMAND ${CMAKE_SOURCE_DIR}/examples/router/demo.sh --build ${CMAKE_BINARY_DIR})
 set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900)
 spilo_long(router_upgrade_kept router_sessions_long router_session_costs router_failback_long
-  router_newest_long router_planned router_faults router_upgrade router_recipes router_demo)
+  router_newest_long router_planned router_faults router_upgrade router_recipes router_demo
+  router_crashes_long router_random_crashes)

@@ -38,7 +38,7 @@ class Client(threading.Thread):
             try:
                 return self.use_connection()
             except psycopg2.Error as error:
-                self.errors.append((self.began, " ".join(str(error).split())))
+                self.errors.append((self.began, " ".join(f"{error.pgcode} {error}".split())))
                 time.sleep(0.03)
 
     def use_connection(self) -> None:
@@ -104,13 +104,19 @@ def judge(
     noticed = float(options.noticed.read_text())
     # A read session may have seen the commits that a rollback gives up.
     may_close = readers if rolled_back else []
-    if noticed or options.sessions_end:
+    if options.sessions_end:
         may_close = writers + readers
+
+    def is_excused(client: Client, began: float, text: str) -> bool:
+        if not client.has_session:
+            return began <= noticed
+        return client in may_close or (noticed > 0 and text.startswith("40001"))
+
     problems = [
         f"{client.address}, at {began:.3f}: {text}"
         for client in writers + readers
         for began, text in client.errors
-        if began > noticed and not (client.has_session and client in may_close)
+        if not is_excused(client, began, text)
     ]
     if any(client.wrong for client in writers + readers):
         problems.append("a session has lost its state")
@@ -142,7 +148,7 @@ def main() -> None:
         help="after a rollback, this file has the time that it named, its begin and its end",
     )
     parser.add_argument("--margin", type=float, default=float("inf"))
-    parser.add_argument("--sessions-end", action="store_true", help="as after a crash")
+    parser.add_argument("--sessions-end", action="store_true", help="as when a router fails")
     options = parser.parse_args()
 
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])

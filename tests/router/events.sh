@@ -121,12 +121,12 @@ lose_leader() { # lose_leader FAULT: the fault lasts until the clients are judge
   under_load 0.5 fail_over "$1"
   revive "$old"
 }
-revive() {
+boot() {
   ! node_runs "$1" || kill_node "$1"
   mend "$1"
   node_start "$1"
-  soon is_healthy
 }
+revive() { boot "$1" && soon is_healthy; }
 step_leader_killed() { repeat lose_leader kill_node; }
 step_leader_cut() { repeat lose_leader cut_node; }
 step_leader_frozen() { repeat lose_leader freeze_node; }
@@ -148,7 +148,7 @@ step_sessions_frozen() {
   freeze_node "$old"
   await_successor "$old"
   both idle_session fresh
-  both wake_session stranded 'connection to server was lost'
+  both wake_session stranded '^answered$'
   both wake_session fresh '^answered$'
   revive "$old"
 }

@@ -15,9 +15,9 @@ await_drivers() {
     die "a driver has failed: $(sql "$LEADER" 'SELECT id, count(*) FROM ledger WHERE id < 0 GROUP BY id' && tail -n 20 "$WORK"/driver-*.log)"
 }
 switch_under_drivers() { operate switchover --force && await_drivers "$1"; }
-build_go_driver() {
+build_go_driver() { # build_go_driver [NAME]
   need env GO111MODULE=off GOPATH=/usr/share/gocode "GOCACHE=$WORK/go" CGO_ENABLED=0 \
-    go build -o "$WORK/with_pq" "$here/drivers/with_pq.go"
+    go build -o "$WORK/${1:-with_pq}" "$here/drivers/${1:-with_pq}.go"
 }
 start_node_driver() {
   helper driver-node env "NODE_PATH=$node_pg_root/usr/share/nodejs:$node_pg_root/usr/lib/nodejs" \

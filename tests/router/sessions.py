@@ -372,14 +372,17 @@ def lagging_reads(count: int) -> None:
 
 def crash(count: int) -> None:
     for fault in "kill_node", "freeze_node":
-        idle, busy = connect(), connect(application_name="sleeper")
+        idle, busy = prepared(["SET a.b = 1"]), connect(application_name="sleeper")
+        busy.ask("BEGIN")
         busy.send(query("SELECT pg_sleep(600)"))
         do("soon has_session sleeper")
         do(f"strike_leader {fault}")
         expect(connect().ask("SELECT pg_is_in_recovery()"), "f", "a login waits")
-        expect(outcome(idle.results)[:5], "57P01", fault)
-        expect(busy.results(), ["08006"], fault)
-        expect(outcome(lambda: busy.ask("SELECT 1"))[:5], "08006", fault)
+        expect(idle.ask("SHOW a.b"), "1", fault)
+        expect(busy.results(), ["40001"], fault)
+        expect(busy.ask("ROLLBACK; SELECT 1"), "1", fault)
+        idle.close()
+        busy.close()
         do("revive_leader")
 
 

@@ -21,6 +21,7 @@ app() { timeout 100 "$PG_BIN/psql" -XAtq -h "127.0.0.$1" -p "$2" -c "$3"; } # ap
 is_healthy() {
   local node
   replicas_stream || return 1
+  [ -z "${ASYNCHRONOUS:-}" ] || return 0
   for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || role_is "$node" quorum || return 1; done
 }
 
@@ -43,7 +44,8 @@ set_up() {
   for node in "${NODES[@]}"; do
     sed -i "s/:${PG_PORT[$node]}\$/:5432/; s/^  dcs:/&\n    synchronous_mode: quorum/; s/- host all/- hostssl all/
       s/^restapi:/&\n  authentication: {username: admin, password: seKret-of-rest}/
-      s/max_connections: 50/max_connections: 100/; s|^  authentication:|&\n    router: {password: seKret-of-router, sslrootcert: $WORK/ca.crt}|
+      s/max_connections: 50/max_connections: 100, max_prepared_transactions: 30/
+      s|^  authentication:|&\n    router: {password: seKret-of-router, sslrootcert: $WORK/ca.crt}|
       s|shared_buffers:|ssl: on, ssl_cert_file: $WORK/server.crt, ssl_key_file: $WORK/server.key, &|" "$WORK/$node.yml"
     PG_PORT[$node]=5432
   done

@@ -19,6 +19,7 @@ fi
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/network.sh"
 source "$here/setup.sh"
+source "$here/crashes.sh"
 source "$here/events.sh"
 source "$here/failback.sh"
 source "$here/features.sh"

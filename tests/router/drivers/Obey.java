@@ -1,0 +1,58 @@
+// Obey.java: runs the orders of ../random_crashes.py.
+import java.io.StringReader;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.SQLException;
+import java.util.Arrays;
+import java.util.Scanner;
+import org.postgresql.PGConnection;
+
+public class Obey {
+  static Connection db;
+
+  static String obey(String[] words) throws Exception {
+    switch (words[0]) {
+      case "connect" -> db = DriverManager.getConnection(
+          "jdbc:postgresql://" + System.getenv("PGHOST") + ":6434/postgres",
+          System.getenv("PGUSER"), System.getenv("PGPASSWORD"));
+      case "script" -> db.createStatement().execute(words[1]);
+      case "begin" -> db.setAutoCommit(false);
+      case "commit" -> {
+        db.commit();
+        db.setAutoCommit(true);
+      }
+      case "rollback" -> {
+        db.setAutoCommit(false);
+        db.rollback();
+        db.setAutoCommit(true);
+      }
+      case "copy" -> {
+        var lines = String.join("\n", Arrays.copyOfRange(words, 1, words.length)) + "\n";
+        db.unwrap(PGConnection.class).getCopyAPI()
+            .copyIn("COPY marks (n) FROM STDIN", new StringReader(lines));
+      }
+      default -> {
+        try (var statement = db.prepareStatement(words[1])) {
+          for (int at = 2; at < words.length; ++at) {
+            statement.setLong(1, Long.parseLong(words[at]));
+            if (words[0].equals("batch")) statement.addBatch();
+          }
+          if (words[0].equals("batch")) statement.executeBatch();
+          else if (statement.execute() && statement.getResultSet().next())
+            return statement.getResultSet().getString(1);
+        }
+      }
+    }
+    return "";
+  }
+
+  public static void main(String[] arguments) throws Exception {
+    for (var input = new Scanner(System.in); input.hasNextLine(); ) {
+      try {
+        System.out.println("ok " + obey(input.nextLine().split("\t")));
+      } catch (SQLException error) {
+        System.out.println(error.getSQLState() + " " + error.getMessage().replace('\n', ' '));
+      }
+    }
+  }
+}

@@ -1,0 +1,83 @@
+#!/usr/bin/python3
+"""obey_python.py psycopg|asyncpg: runs the orders of ../random_crashes.py."""
+import asyncio
+import importlib
+import io
+import sys
+from typing import Any
+
+library: Any = importlib.import_module(sys.argv[1])
+
+
+class Psycopg:
+    db: Any
+
+    def connect(self) -> None:
+        self.db = library.connect("", autocommit=True)
+
+    def script(self, sql: str) -> None:
+        self.db.execute(sql)
+
+    def run(self, sql: str, number: str) -> None:
+        self.db.execute(sql.replace("?", "%s"), [int(number)])
+
+    def ask(self, sql: str, number: str) -> Any:
+        return self.db.execute(sql.replace("?", "%s"), [int(number)]).fetchone()[0]
+
+    def batch(self, sql: str, *numbers: str) -> None:
+        self.db.cursor().executemany(sql.replace("?", "%s"), [[int(it)] for it in numbers])
+
+    def copy(self, *numbers: str) -> None:
+        with self.db.cursor().copy("COPY marks (n) FROM STDIN") as copy:
+            copy.write("\n".join(numbers) + "\n")
+
+    def begin(self) -> None:
+        self.db.execute("BEGIN")
+
+    def commit(self) -> None:
+        self.db.commit()
+
+    def rollback(self) -> None:
+        self.db.rollback()
+
+
+class Asyncpg:
+    db: Any
+    wait = asyncio.new_event_loop().run_until_complete
+
+    def connect(self) -> None:
+        self.db = self.wait(library.connect())
+
+    def script(self, sql: str) -> None:
+        self.wait(self.db.execute(sql))
+
+    def run(self, sql: str, number: str) -> None:
+        self.wait(self.db.execute(sql.replace("?", "$1"), int(number)))
+
+    def ask(self, sql: str, number: str) -> Any:
+        return self.wait(self.db.fetchval(sql.replace("?", "$1"), int(number)))
+
+    def batch(self, sql: str, *numbers: str) -> None:
+        self.wait(self.db.executemany(sql.replace("?", "$1"), [[int(it)] for it in numbers]))
+
+    def copy(self, *numbers: str) -> None:
+        lines = io.BytesIO("\n".join(numbers).encode() + b"\n")
+        self.wait(self.db.copy_to_table("marks", source=lines, columns=["n"]))
+
+    def begin(self) -> None:
+        self.script("BEGIN")
+
+    def commit(self) -> None:
+        self.script("COMMIT")
+
+    def rollback(self) -> None:
+        self.script("ROLLBACK")
+
+
+driver = globals()[sys.argv[1].title()]()
+for line in sys.stdin:
+    verb, *arguments = line.rstrip("\n").split("\t")
+    try:
+        print("ok", getattr(driver, verb)(*arguments), flush=True)
+    except Exception as error:
+        print(getattr(error, "sqlstate", None) or "none", *str(error).split(), flush=True)
