@@ -27,8 +27,8 @@ spilo_router_story(crashes strict_mode lost_machine restart_in_place sleeping_se
 spilo_router_story(crashes_long strict_mode killed_node crashed_worker missing_wal forced_failover
   asynchronous_failover)
 spilo_router_story(random_crashes strict_mode seed=1 random_crashes=200)
-set_tests_properties(router_crashes router_crashes_long PROPERTIES ENVIRONMENT TTL=6)
-set_tests_properties(router_random_crashes PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600)
+# A short ttl makes a crash cheap, but needs a machine that other tests leave alone.
+set_tests_properties(router_random_crashes PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600 RUN_SERIAL TRUE)
 spilo_router_story(holds stalled_work slow_restores stale_logins full_router)
 spilo_router_story(failback zones zone_reads failback failback_crashes=2)
 set_tests_properties(router_failback PROPERTIES ENVIRONMENT TTL=6)  # a failback waits at least a ttl

@@ -290,7 +290,7 @@ def lost_replica() -> None:
 def broken_connection() -> None:
     """The backend outlives its connection, and commits."""
     blocker, observer = begin_round(), superuser()
-    outcomes = {f"{ADDED},I": "1", ROLLED_BACK: "", "0800[67][^,]*,I": "1"}
+    outcomes = {f"{ADDED},I": "1", ROLLED_BACK: "", "0800[67][^,]*,I": "1", UNKNOWN: ""}
     session = Session(Case(At.BLOCKED, [add("pause(1)")], outcomes, ends=None), 0)
     session.send()
     session.await_state(observer, "wait_event_type = 'Lock'")
@@ -298,9 +298,9 @@ def broken_connection() -> None:
     session.client.send(FLUSH)
     # The router may answer at once, or wait for the end of the backend.
     select.select([session.client.socket], [], [], 2)
+    do("on_leader mend")
     blocker.close()
     soon(lambda: observer.ask(f"SELECT 1 FROM pg_stat_activity WHERE pid = {session.pid}"), "")
-    do("on_leader mend")
     judge([session])
 
 

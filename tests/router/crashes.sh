@@ -25,10 +25,12 @@ stop_wal() { # stop_wal [NODE]: the standbys get no further WAL
 }
 resume_replay() { # fails on a standby that is already promoted
   local node
-  for node in ${NODES[*]/$LEADER/}; do sql "$node" 'SELECT pg_wal_replay_resume()' || :; done
+  for node in "${NODES[@]}"; do
+    [ "$node" = "$LEADER" ] || sql "$node" 'SELECT pg_wal_replay_resume()' || :
+  done
 }
 
-count_crashes() { cat "$WORK"/n?.log | grep -c 'terminated by signal 11' || :; }
+count_crashes() { cat "$WORK"/n?/data.log | grep -c 'terminated by signal 11' || :; }
 count_interrupted() { # count_interrupted OUTCOME: on both routers
   local name metric="^spilo_router_interrupted_requests_total{.*outcome=\"$1\""
   for name in 1 2; do ask "$name" /metrics && echo "$HTTP_BODY"; done |

@@ -66,7 +66,8 @@ def draw(chance: random.Random, driver: str, owner: str, tenant: int) -> Operati
         return Operation(n, [(order, effects)])
 
     def transaction(effects: Effects, *orders: Order) -> Operation:
-        return Operation(n, [(it, []) for it in [("begin",), *orders]] + [(("commit",), effects)])
+        steps: list[tuple[Order, Effects]] = [(it, []) for it in [("begin",), *orders]]
+        return Operation(n, [*steps, (("commit",), effects)])
 
     kinds = {
         "insert": single(one, "run", ADD, n),
@@ -175,8 +176,6 @@ class Worker(threading.Thread):
             self.problems.append(operation.answer)
 
     def run(self) -> None:
-        with self.turn:
-            self.log_in()
         while self.busy.wait():
             with self.turn:
                 if self.busy.is_set():
@@ -202,7 +201,7 @@ def effects_since(observer: Client, first: int) -> dict[int, Effects]:
 
 
 def verify(workers: list[Worker], first: int) -> None:
-    """Compares the database with what the clients were told about the operations from `first` on."""
+    """Compares the database with the answers to the operations from `first` on."""
     observer = superuser()
     found = effects_since(observer, first)
     for worker in workers:
@@ -291,7 +290,7 @@ def print_table(workers: list[Worker]) -> None:
     print("| driver |", " | ".join(COLUMNS), "|")
     print("|---" * (1 + len(COLUMNS)) + "|")
     for driver in PROGRAMS:
-        counts = sum((it.counts for it in workers if it.driver == driver), Counter())
+        counts = sum((it.counts for it in workers if it.driver == driver), Counter[str]())
         print(f"| {driver} |", " | ".join(str(counts[name]) for name in COLUMNS), "|")
 
 
@@ -300,6 +299,8 @@ def main() -> None:
     chance, kinds, began = random.Random(seed), Counter[str](), time.time()
     do("create_crash_objects")
     workers = [Worker(driver, router, seed) for driver in PROGRAMS for router in (1, 2)]
+    for worker in workers:
+        worker.log_in()
     observer = superuser()
     for worker in workers:
         observer.ask(f"INSERT INTO accounts SELECT '{worker.owner}', unnest(ARRAY[-1, 1]), 0")

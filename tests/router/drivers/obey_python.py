@@ -7,6 +7,7 @@ import sys
 from typing import Any
 
 library: Any = importlib.import_module(sys.argv[1])
+wait = asyncio.new_event_loop().run_until_complete
 
 
 class Psycopg:
@@ -43,26 +44,25 @@ class Psycopg:
 
 class Asyncpg:
     db: Any
-    wait = asyncio.new_event_loop().run_until_complete
 
     def connect(self) -> None:
-        self.db = self.wait(library.connect())
+        self.db = wait(library.connect())
 
     def script(self, sql: str) -> None:
-        self.wait(self.db.execute(sql))
+        wait(self.db.execute(sql))
 
     def run(self, sql: str, number: str) -> None:
-        self.wait(self.db.execute(sql.replace("?", "$1"), int(number)))
+        wait(self.db.execute(sql.replace("?", "$1"), int(number)))
 
     def ask(self, sql: str, number: str) -> Any:
-        return self.wait(self.db.fetchval(sql.replace("?", "$1"), int(number)))
+        return wait(self.db.fetchval(sql.replace("?", "$1"), int(number)))
 
     def batch(self, sql: str, *numbers: str) -> None:
-        self.wait(self.db.executemany(sql.replace("?", "$1"), [[int(it)] for it in numbers]))
+        wait(self.db.executemany(sql.replace("?", "$1"), [[int(it)] for it in numbers]))
 
     def copy(self, *numbers: str) -> None:
         lines = io.BytesIO("\n".join(numbers).encode() + b"\n")
-        self.wait(self.db.copy_to_table("marks", source=lines, columns=["n"]))
+        wait(self.db.copy_to_table("marks", source=lines, columns=["n"]))
 
     def begin(self) -> None:
         self.script("BEGIN")
