@@ -150,10 +150,10 @@ start_router
 for client in {1..12}; do start_client "$client"; done
 await_clients
 while [ $SECONDS -lt $votes_from ]; do nap 0.1; done
-old=$LEADER since=$(now)
+old=$LEADER since=$(now) killed_at=$(date '+%F %T')
 kill_node "$old"
 wait_for $((LEASE + 30)) new_leader "$old" || die "no other node leads"
-(cd "$WORK" && grep -E "revoking the lock of $old|fencing: .* of $old" n?.log | sort -t: -k2)
+(cd "$WORK" && grep -E "revoking the lock of $old|fencing: .* of $old" n?.log | sort -t: -k2 | awk -v at="$killed_at" 'substr($0, 8) >= at')
 node_start "$old"
 await_clients
 touch "$WORK/enough"

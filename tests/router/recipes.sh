@@ -16,7 +16,7 @@ await_drivers() {
 }
 switch_under_drivers() { operate switchover --force && await_drivers "$1"; }
 build_go_driver() { # build_go_driver [NAME]
-  need env GO111MODULE=off GOPATH=/usr/share/gocode "GOCACHE=$WORK/go" CGO_ENABLED=0 \
+  need env GO111MODULE=off GOPATH=/usr/share/gocode "GOCACHE=${GOCACHE:-$WORK/go}" CGO_ENABLED=0 \
     go build -o "$WORK/${1:-with_pq}" "$here/drivers/${1:-with_pq}.go"
 }
 start_node_driver() {
