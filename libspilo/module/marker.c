@@ -103,14 +103,16 @@ static XLogRecPtr write_marker(MarkerKind kind, TransactionId xid, uint8 proof) 
 // Returns false if the session writes no markers. Its router then knows that it may have effects.
 static bool writes_markers(void) {
   if (IsParallelWorker() || proc_exit_inprogress || marker.request == 0) return false;
-  announce_effects();
+  announce_effects(false);
   return session_reports != REPORTS_FOR_READS && !RecoveryInProgress();
 }
 
 void mark_outside_action(void) {
   acts_outside = true;
   if (has_outside_marker || !writes_markers()) return;
-  secure_wal(write_marker(MARKER_OUTSIDE, InvalidTransactionId, 0));
+  const XLogRecPtr end = write_marker(MARKER_OUTSIDE, InvalidTransactionId, 0);
+  secure_wal(end);
+  announce_effects(end > end_of_confirmed_wal());
   has_outside_marker = true;
   resume_cancel();
 }

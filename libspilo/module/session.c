@@ -9,31 +9,21 @@
 #include "access/genam.h"
 #include "access/parallel.h"
 #include "access/table.h"
-#include "access/timeline.h"
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "access/xlog_internal.h"
-#if PG_VERSION_NUM >= 150000
-#include "access/xlogrecovery.h"
-#endif
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
-#include "catalog/objectaccess.h"
 #include "catalog/pg_depend.h"
 #include "catalog/pg_namespace.h"
 #include "commands/async.h"
-#include "commands/defrem.h"
 #include "executor/executor.h"
 #include "libpq/libpq.h"
 #include "libpq/pqformat.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "replication/syncrep.h"
 #include "session.h"
-#include "tcop/pquery.h"
 #include "tcop/tcopprot.h"
-#include "tcop/utility.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
@@ -50,16 +40,11 @@ enum {
   UNSETTLED = 1,    // it has state that no report has shown, and that a rollback would keep
   UNCONFIRMED = 2,  // its last commit can be lost
   UNMARKED = 4,     // its commits have no markers
-  HAS_EFFECTS = 8,  // such a session has written, or has acted outside its transaction
+  HAS_EFFECTS = 8,  // it has had effects that no marker may show
 };
 
 int session_reports;
 bool session_is_dirty = true;
-
-static ProcessUtility_hook_type previous_utility;
-static ExecutorStart_hook_type previous_start;
-static ExecutorFinish_hook_type previous_finish;
-static object_access_hook_type previous_access;
 
 static uint32 report_number;
 static struct {
@@ -126,60 +111,6 @@ static void put_change(StringInfo report, Part part, StringInfo value) {
     memcpy(reported[part].value, value->data, value->len);
   }
   resetStringInfo(value);
-}
-
-// The end of the WAL whose commits a session sees. With `at_most`, it includes the record that a
-// standby is replaying: such a commit is visible a moment before it counts as replayed.
-static XLogRecPtr visible_position(TimeLineID* timeline, bool at_most) {
-  XLogRecPtr position;
-  if (RecoveryInProgress()) {
-#if PG_VERSION_NUM >= 150000
-    if (at_most) return GetCurrentReplayRecPtr(timeline);
-#endif
-    return GetXLogReplayRecPtr(timeline);
-  }
-
-#if PG_VERSION_NUM >= 150000
-  *timeline = GetWALInsertionTimeLine();
-#else
-  *timeline = ThisTimeLineID;
-#endif
-  // On an empty page, this position lies behind the header, and a standby's position before it.
-  position = GetXLogInsertRecPtr();
-  if (at_most && position % XLOG_BLCKSZ <= SizeOfXLogLongPHD) position -= position % XLOG_BLCKSZ;
-  return position;
-}
-
-// The end of the commits that the next primary must have.
-static XLogRecPtr acknowledged_position(void) {
-  return SyncRepStandbyNames[0] != '\0' ? end_of_confirmed_wal() : end_of_flushed_wal();
-}
-
-static void describe_position(StringInfo out) {
-  TimeLineID timeline;
-  XLogRecPtr position = visible_position(&timeline, true);
-  if (!(risks & UNMARKED)) position = reported_position = Max(acknowledged_position(), own_commit);
-  pq_sendint32(out, PG_VERSION_NUM / 10000);
-  pq_sendint32(out, timeline);
-  pq_sendint64(out, position);
-}
-
-static bool has_replayed(StringInfo in) {
-  const uint32 major = pq_getmsgint(in, 4);
-  const TimeLineID timeline = pq_getmsgint(in, 4);
-  const XLogRecPtr position = pq_getmsgint64(in);
-  TimeLineID own_timeline;
-  const XLogRecPtr own_position = visible_position(&own_timeline, false);
-  ListCell* cell;
-
-  // An upgrade keeps all commits. A rollback gives up those of the newer version.
-  if (major != PG_VERSION_NUM / 10000) return major < PG_VERSION_NUM / 10000;
-  if (timeline == own_timeline) return position <= own_position;
-  foreach (cell, readTimeLineHistory(own_timeline)) {
-    const TimeLineHistoryEntry* ancestor = lfirst(cell);
-    if (ancestor->tli == timeline) return position <= ancestor->end;
-  }
-  return false;
 }
 
 static const char* describe_channels(StringInfo out) {
@@ -259,7 +190,7 @@ static void report_changes(StringInfo report, StringInfo value) {
     put_change(report, PART_DEFAULTS, value);
   }
   if (settings_may_have_changed(true)) {
-    in_settings = describe_settings(value);
+    in_settings = describe_settings(value, true);
     put_change(report, PART_SETTINGS, value);
   }
   if (has_changed_catalogs) has_temporary_objects = find_temporary_objects();
@@ -309,9 +240,9 @@ static void report_in_request(void) {
 }
 
 // Waits until the router's machine has the report: the effect could otherwise outlast it.
-void announce_effects(void) {
+void announce_effects(bool marker_can_be_lost) {
   int unacknowledged;
-  if ((risks & (UNMARKED | HAS_EFFECTS)) != UNMARKED) return;
+  if (risks & HAS_EFFECTS || !(risks & UNMARKED || marker_can_be_lost)) return;
   risks |= HAS_EFFECTS;
   report_in_request();
   pq_flush();
@@ -332,15 +263,16 @@ void report_committing_state(void) {
   if (!session_is_dirty) return;
 
   GetTempNamespaceState(&temporary_schema, &toast_schema);
-  if (listens_anew || has_held_cursor || has_unreported_commit || has_opted_out() ||
+  if (listens_anew || has_held_cursor || has_opted_out() ||
       (has_changed_catalogs && OidIsValid(temporary_schema)))
     unsettle_session();
   begin_report(&report);
   initStringInfo(&value);
-  if (settings_may_have_changed(false)) {
-    if (describe_settings(&value) != NULL)
+  // The report of an earlier commit in this request must not stand.
+  if (has_unreported_commit || settings_may_have_changed(false)) {
+    if (describe_settings(&value, !has_unreported_commit) != NULL)
       unsettle_session();
-    else if (is_new(PART_SETTINGS, &value))
+    else if (has_unreported_commit || is_new(PART_SETTINGS, &value))
       put_entry(&report, PART_COMMITTING, 0, value.data, value.len);
   }
 
@@ -354,7 +286,7 @@ void report_committing_state(void) {
 static void update_risks(bool is_idle) {
   if (is_idle) {
     const bool is_unmarked = session_reports == REPORTS_FOR_READS || RecoveryInProgress();
-    risks = is_unmarked ? UNMARKED | (risks & HAS_EFFECTS) : 0;
+    risks = (is_unmarked ? UNMARKED : 0) | (risks & HAS_EFFECTS);
     listens_anew = has_unreported_commit = false;
   }
   if (has_unreported_commit) risks |= UNSETTLED;
@@ -372,9 +304,9 @@ static void report_at_end_of_request(void) {
 
   if (session_is_dirty) note_end_of_request();
   update_risks(is_idle);
-  const bool with_position =
-      looks ||
-      (risks & UNMARKED ? is_idle : Max(acknowledged_position(), own_commit) != reported_position);
+  const XLogRecPtr position =
+      risks & UNMARKED ? InvalidXLogRecPtr : Max(acknowledged_position(), own_commit);
+  const bool with_position = looks || (risks & UNMARKED ? is_idle : position != reported_position);
   if (!with_position && risks == reported_risks && !statements_have_changed()) return;
 
   // No request is open that could take an error, and the router must not miss a report.
@@ -390,7 +322,8 @@ static void report_at_end_of_request(void) {
     prepare_last_word();
   }
   if (with_position) {
-    describe_position(&value);
+    reported_position = position;
+    describe_position(&value, risks & UNMARKED ? NULL : &position);
     put_change(&report, PART_POSITION, &value);
   }
   if (verdict != NULL) put_entry(&report, PART_VERDICT, 0, verdict->data, verdict->len);
@@ -492,88 +425,21 @@ bool session_admits(char type, const char* body, size_t length) {
   return !is_replaced;
 }
 
-// These commands reach a file, a program or another server.
-static bool acts_outside(const Node* statement) {
-  const CopyStmt* copy = (const CopyStmt*)statement;
-  if (IsA(statement, CopyStmt)) return copy->is_program || (copy->filename && !copy->is_from);
-  return IsA(statement, AlterSystemStmt) || IsA(statement, CreateSubscriptionStmt) ||
-         IsA(statement, AlterSubscriptionStmt) || IsA(statement, DropSubscriptionStmt);
-}
-
-static void before_utility(Node* statement) {
-  ListCell* cell;
-  if (IsA(statement, TransactionStmt)) return;
+void note_utility(const Node* statement) {
   session_is_dirty = true;
   if (IsA(statement, ListenStmt)) has_listened = listens_anew = true;
-  if (IsA(statement, NotifyStmt)) note_notify();
   if (IsA(statement, DeallocateStmt) || IsA(statement, PrepareStmt)) has_prepared_in_sql = true;
   if (IsA(statement, DeclareCursorStmt))
-    has_held_cursor |= (((DeclareCursorStmt*)statement)->options & CURSOR_OPT_HOLD) != 0;
-  if (acts_outside(statement)) mark_outside_action();
-  if (!IsA(statement, DoStmt)) return;
-  foreach (cell, ((DoStmt*)statement)->args)
-    if (strcmp(lfirst_node(DefElem, cell)->defname, "language") == 0)
-      note_inline_code(defGetString(lfirst(cell)));
+    has_held_cursor |= (((const DeclareCursorStmt*)statement)->options & CURSOR_OPT_HOLD) != 0;
 }
 
-static void process_utility(UTILITY_PARAMETERS) {
-  const NodeTag tag = nodeTag(plan->utilityStmt);  // the command can free its own statement
-  MarkerKind kind = 0;
-  if (session_reports != 0) {
-    check_utility_for_loss(plan->utilityStmt, text);
-    mark_statement();
-    before_utility(plan->utilityStmt);
-    if (context == PROCESS_UTILITY_TOPLEVEL && !runs_utility() && ActivePortal != NULL)
-      kind = mark_utility(plan, text);
-  }
-  (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
-  if (session_reports == 0) return;
-  if (tag == T_LoadStmt) pin_session("loaded_library", "");
-  if (tag == T_PrepareStmt) note_prepare(((PrepareStmt*)plan->utilityStmt)->name);
-  if (tag == T_CopyStmt || tag == T_TruncateStmt) mark_statement();
-  if (kind != 0) note_end_of_utility(kind, completion);
+void note_catalog_change(void) {
+  session_is_dirty = has_changed_catalogs = true;
 }
 
-static void on_start(QueryDesc* query, int flags) {
-  if (session_reports != 0) refuse_if_lost();
-  (previous_start ? previous_start : standard_ExecutorStart)(query, flags);
-  if (session_reports != 0) mark_statement();
-}
-
-// A row can have found its way into a foreign partition. postgres_fdw commits it only later.
-static void on_finish(QueryDesc* query) {
-  (previous_finish ? previous_finish : standard_ExecutorFinish)(query);
-  if (session_reports == 0) return;
-  mark_statement();
-  note_end_of_query(query);
-}
-
-static void on_access(ObjectAccessType access, Oid catalog, Oid object, int part, void* argument) {
-  if (previous_access) previous_access(access, catalog, object, part, argument);
-  if (session_reports == 0) return;
-  if (access == OAT_FUNCTION_EXECUTE) {
-    refuse_if_lost();
-    note_function(object);
-  }
-  if (access == OAT_POST_CREATE || access == OAT_DROP)
-    session_is_dirty = has_changed_catalogs = true;
-}
-
-static void on_transaction(XactEvent event, void* argument) {
-  static bool has_written;
-  if (session_reports == 0) return;
-  if (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) {
-    refuse_if_lost();
-    if (pinned_by == NULL && uses_unlogged_table()) pin_session("unlogged_table", "");
-    has_written = XactLastRecEnd != InvalidXLogRecPtr && GetTopTransactionIdIfAny() != 0;
-    mark_commit(event == XACT_EVENT_PRE_PREPARE);
-  } else if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE) {
-    if (has_written && event == XACT_EVENT_COMMIT) own_commit = XactLastCommitEnd;
-    has_unreported_commit |= session_is_dirty;
-    note_end_of_transaction();
-  } else if (event == XACT_EVENT_ABORT) {
-    note_end_of_transaction();
-  }
+void note_commit(XLogRecPtr end) {
+  own_commit = Max(own_commit, end);
+  has_unreported_commit |= session_is_dirty;
 }
 
 // A value in a file would send reports to clients that do not know them.
@@ -596,14 +462,5 @@ void session_init(void) {
                           NULL);
   settings_init();
   functions_init();
-
-  previous_utility = ProcessUtility_hook;
-  ProcessUtility_hook = process_utility;
-  previous_start = ExecutorStart_hook;
-  ExecutorStart_hook = on_start;
-  previous_finish = ExecutorFinish_hook;
-  ExecutorFinish_hook = on_finish;
-  previous_access = object_access_hook;
-  object_access_hook = on_access;
-  RegisterXactCallback(on_transaction, NULL);
+  session_hooks_init();
 }

@@ -56,16 +56,29 @@ extern bool session_is_dirty;
 extern void pin_session(const char* reason, const char* detail);
 // The state has changed in a way that no rollback undoes, and only the next idle report shows.
 extern void unsettle_session(void);
-// If the router expects no markers, this makes sure that it knows of the session's effects.
-extern void announce_effects(void);
+// Tells the router that the session has effects, unless a marker will.
+extern void announce_effects(bool marker_can_be_lost);
 extern void report_committing_state(void);
+extern void note_utility(const Node* statement);
+extern void note_catalog_change(void);
+// `end` is invalid if the transaction has written no WAL.
+extern void note_commit(XLogRecPtr end);
 // Opens a transaction that lasts until the end of this report.
 extern void need_catalogs(void);
 extern void put_entry(StringInfo report, Part part, uint64 id, const char* value, int length);
 extern void put_text(StringInfo out, const char* text);
 extern const char* get_text(StringInfo in);
 
-// Each describe_…() returns the reason why the session can't move now, or NULL.
+// session_hooks.c
+extern void session_hooks_init(void);
+
+// session_position.c
+extern XLogRecPtr acknowledged_position(void);
+// Without `known`, it describes the end of the visible commits.
+extern void describe_position(StringInfo out, const XLogRecPtr* known);
+extern bool has_replayed(StringInfo in);
+
+// Each further describe_…() returns the reason why the session can't move now, or NULL.
 
 // session_settings.c
 extern void settings_init(void);
@@ -73,8 +86,9 @@ extern void describe_defaults(StringInfo out);
 extern void restore_defaults(StringInfo in);
 // `remembers`: the next call compares with the present values.
 extern bool settings_may_have_changed(bool remembers);
-// In a transaction, these are the settings that its commit will leave.
-extern const char* describe_settings(StringInfo out);
+// In a transaction, these are the settings that its commit will leave. `is_first`: no
+// transaction has committed since the last report.
+extern const char* describe_settings(StringInfo out, bool is_first);
 extern void restore_settings(StringInfo in);
 
 // session_locks.c

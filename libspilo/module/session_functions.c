@@ -81,7 +81,8 @@ static bool is_stateless(const char* name) {
 
 static void note_library(const char* name) {
   if (!is_stateless(name)) pin_session("extension_state", name);
-  if (!is_stateless(name) || is_listed(name, known_to_act_outside)) mark_outside_action();
+  if (!is_listed(name, known_stateless) || is_listed(name, known_to_act_outside))
+    mark_outside_action();
 }
 
 static void note_language(Oid oid, bool is_volatile) {

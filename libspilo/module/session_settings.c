@@ -196,9 +196,12 @@ static bool is_role(const struct config_generic* setting) {
 }
 
 // Returns false if only the end of the transaction will show the roles.
-static bool describe_roles(struct config_generic** settings, int count, StringInfo out) {
+static bool describe_roles(struct config_generic** settings,
+                           int count,
+                           bool is_first,
+                           StringInfo out) {
   static Oid session_user, role;  // outside the transaction
-  bool are_set = !IsTransactionState(), are_local = false;
+  bool are_set = !is_first, are_local = false;
   for (int at = 0; at < count && IsTransactionState(); at++) {
     if (settings[at]->stack == NULL || !is_role(settings[at])) continue;
     are_set |= settings[at]->stack->state != GUC_LOCAL;
@@ -213,10 +216,11 @@ static bool describe_roles(struct config_generic** settings, int count, StringIn
   return !(are_set && are_local);
 }
 
-const char* describe_settings(StringInfo out) {
+const char* describe_settings(StringInfo out, bool is_first) {
   int count;
   struct config_generic** settings = all_settings(&count);
-  const char* obstacle = describe_roles(settings, count, out) ? NULL : "privileged_setting";
+  const char* obstacle =
+      describe_roles(settings, count, is_first, out) ? NULL : "privileged_setting";
 
   for (int at = 0; at < count; at++) {
     struct config_generic* setting = settings[at];

@@ -115,7 +115,18 @@ TEST_CASE_FIXTURE(Talk, "proxy: each open request fails once, and so does its tr
   server("CTE");
   const auto answers = conversation.fail_open_requests("!");
   CHECK(answers.now == failed + '!' + failed + '!' + failed + '!');
-  CHECK(answers.to_batch_end == failed);
+  auto remainder = answers.remainder;
+  CHECK(remainder.skip(*Framer().peek(query)).empty());
+  CHECK(remainder.skip(*Framer().peek(sync)) == failed);
+  CHECK(remainder.is_over());
+}
+
+TEST_CASE_FIXTURE(Talk, "proxy: a batch that has all its answers fails at its next message") {
+  client(bind_of("s") + execute + message('H'));
+  server("2C");
+  auto answers = conversation.fail_open_requests("!");
+  CHECK(answers.now.empty());
+  CHECK(answers.remainder.skip(*Framer().peek(sync)) == '!' + message('Z', "I"));
 }
 
 TEST_CASE_FIXTURE(Talk, "proxy: only a batch that has run nothing may get a Sync of the proxy") {
@@ -143,19 +154,17 @@ struct Reports {
   static std::string entry(Part part, std::size_t number, const std::string& value) {
     return static_cast<char>(part) + int32(0) + int32(number) + int32(value.size()) + value;
   }
-  void send(const std::string& entries) {
-    auto bytes = message('~', int32(count++) + entries) + message('Z', "I");
+  // `name`: that of the Parse whose answer follows.
+  void send(const std::string& entries, std::optional<std::string_view> name = std::nullopt) {
+    auto bytes = message('~', int32(count++) + entries) + message(name ? '1' : 'Z');
     Framer framer;
     std::string unread;
     for (std::size_t at = 0; at < bytes.size(); at += 9000)
       consume(framer, unread += bytes.substr(at, 9000), buffer_size, [&](const Piece& piece) {
-        const bool is_report = state.take(piece);
+        const bool is_report = state.take(piece, name);
         CHECK(is_report == (piece.type == '~'));
         return true;
       });
-  }
-  void complete_parse(std::optional<std::string_view> name) {
-    state.take(Piece{'1', {}, {}}, name);
   }
 
   SessionState state;
@@ -164,36 +173,35 @@ struct Reports {
 
 TEST_CASE_FIXTURE(Reports, "proxy: a session's state is that of the reports") {
   CHECK(state.obstacle() == Reason::no_module);
-  send(entry(server, 0, "\xf0\1") + entry(locks, 0, "lock"));
-  CHECK(state.server_start() == "f001");
+  send(entry(server, 0, std::string(28, '\xf0')) + entry(locks, 0, "lock"));
+  CHECK(state.server_start() == "f0f0f0f0f0f0f0f0");
   CHECK((!state.obstacle() && state.has_locks() && !state.listens()));
 
   const std::string text(3 * buffer_size, 'x');
-  for (const char* name : {"a", "closed", ""}) complete_parse(name);
-  send(entry(parsed, 1, text + '\0') + entry(parsed, 3, "u\0"s) + entry(locks, 0, ""));
+  send(entry(parsed, 1, text + '\0'), "a");
+  send(entry(parsed, 3, "u\0"s) + entry(locks, 0, ""), "");
   CHECK(state.text_of_statement("a") == text);
   CHECK(state.text_of_statement("") == "u");
   CHECK((!state.text_of_statement("closed") && !state.goes_first()));
 
   send(entry(parsed, 1, "") + entry(obstacle, 0, "held_cursor\0\0"s));
   CHECK(state.obstacle() == Reason::held_cursor);
-  CHECK(state.restore_request() ==
+  CHECK(state.restore_request(std::nullopt) ==
         parse_of("", "--spilo restore 1 " + hex(entry(parsed, 3, "\0u\0"s))) + message('S'));
   send(entry(obstacle, 0, "of_a_later_release\0\0"s));
   CHECK(state.obstacle());
   send(entry(obstacle, 0, ""));
   CHECK(!state.obstacle());
 
-  complete_parse(std::nullopt);
+  send(entry(parsed, 4, "u\0"s));
   CHECK(state.obstacle() == Reason::statement);
   ++count;
   CHECK_THROWS_AS(send(""), Refusal);
 }
 
 TEST_CASE_FIXTURE(Reports, "proxy: a held request may begin a transaction unless it is known") {
-  complete_parse("b");
-  complete_parse("s");
-  send(entry(parsed, 1, "/**/Start transaction\0"s) + entry(parsed, 2, "TABLE started\0"s));
+  send(entry(parsed, 1, "/**/Start transaction\0"s), "b");
+  send(entry(parsed, 2, "TABLE started\0"s), "s");
   const auto query = [](const std::string& sql) { return message('Q', zero_ended(sql)); };
   for (const auto& input : {query("SELECT 1;BEGIN"),
                             bind_of("s") + bind_of("b"),
@@ -206,6 +214,12 @@ TEST_CASE_FIXTURE(Reports, "proxy: a held request may begin a transaction unless
                             bind_of("s") + message('S') + bind_of("b"),
                             parse_of("", "SELECT") + bind_of("")})
     CHECK(!may_begin_transaction(input, state));
+
+  CHECK(begins_transaction(bind_of("s") + bind_of("b"), state));
+  CHECK(!begins_transaction(query("DO $$ BEGIN END $$"), state));
+  CHECK(only_controls_transaction(bind_of("b") + query("-- last\ncommit; "), state));
+  for (const auto& input : {query("COMMIT; SELECT"), bind_of("unknown"), message('F', int32(1))})
+    CHECK(!only_controls_transaction(input, state));
 }
 
 std::string startup_of(const std::string& user) {

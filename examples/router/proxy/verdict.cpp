@@ -214,14 +214,15 @@ std::optional<Evidence> own_evidence(const Conversation& conversation,
                                      std::string_view withheld) {
   if (!conversation.has_open_work()) return Evidence(std::in_place);
   if (!state.has_module()) return Evidence();
-  if (!state.has(Risk::unmarked)) return std::nullopt;
 
   for_each_message(withheld, [&](const Piece& piece) {
     state.take(piece);
     return true;
   });
   state.catch_up("");
-  return state.has(Risk::has_effects) ? Evidence() : Evidence(std::in_place);
+  if (state.has(Risk::has_effects)) return Evidence();
+  if (state.has(Risk::unmarked)) return Evidence(std::in_place);
+  return std::nullopt;
 }
 
 std::size_t due_answers(const Conversation& conversation,

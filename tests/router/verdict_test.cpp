@@ -1,0 +1,228 @@
+// Simulates crashes under a pipeline of requests. Each seed chooses the requests, how far the server
+// has come, how much of its answers has arrived, and how much of its WAL the next primary has.
+#include "proxy/verdict.hpp"
+
+#include <doctest/doctest.h>
+
+#include <random>
+
+namespace router::proxy {
+namespace {
+
+using namespace std::string_literals;
+
+// A text is "SQL NUMBER". Each write adds its number to the database.
+enum Statement { reads, inserts, returns, half_commits, begins, commits, statement_count };
+constexpr const char* sql_of[] = {"SELECT", "INSERT", "RETURNING", "DO", "BEGIN", "COMMIT"};
+
+std::string request_for(Statement statement, int number, bool is_simple) {
+  const auto text = zero_ended(fmt::format("{} {}", sql_of[statement], number));
+  if (is_simple) return message('Q', text);
+  return message('P', '\0' + text + int16(0)) + message('B', "\0\0"s) + message('E') + message('S');
+}
+
+struct Commit {
+  Marker marker;
+  std::vector<int> rows;
+  std::size_t sent;  // the bytes of answers before it
+};
+
+// Follows libspilo/module/outcome.md.
+struct ModelServer {
+  explicit ModelServer(char first_status) : status(first_status), is_lost(first_status != 'I') {}
+
+  void run(std::string requests) {
+    Framer framer;
+    std::string text;
+    consume(framer, requests, buffer_size, [&](const Piece& piece) {
+      if (piece.type == 'Q' || piece.type == 'P') text = piece.body.substr(piece.type == 'P');
+      if (piece.type == 'P' || piece.type == 'B') answer(piece.type == 'P' ? '1' : '2');
+      if (piece.type == 'Q' || piece.type == 'E') execute(text, piece.type == 'Q');
+      if (piece.type == 'S' && status == 'I') commit(Marker::Kind::final);
+      if (gets_ready_for_query(piece.type)) {
+        wire += message('Z', {&status, 1});
+        marker = {.request = marker.request + 1};
+      }
+      return true;
+    });
+  }
+
+  void execute(const std::string& text, bool is_simple) {
+    const auto is = [&](Statement statement) { return text.starts_with(sql_of[statement]); };
+    const int number = std::stoi(text.substr(text.find(' ')));
+    if (is_lost) {
+      wire += error_message("ERROR", "40001", "");
+      is_lost = !is(commits);
+      status = is_lost ? 'E' : 'I';
+      return;
+    }
+
+    if (is(inserts) || is(returns) || is(half_commits)) rows.push_back(number);
+    if (is(half_commits) && status == 'I') commit(Marker::Kind::partial);
+    if (is(reads) || is(returns)) answer('D', text);
+    if (is(begins) || is(commits)) status = is(begins) ? 'T' : 'I';
+    const auto tag = zero_ended(text.substr(0, text.find(' ')));
+    if (status == 'I' && (is_simple || is(commits)))
+      commit(is_simple ? Marker::Kind::final : Marker::Kind::execute, message('C', tag));
+    answer('C', tag);
+  }
+
+  void answer(char type, const std::string& body = "") {
+    wire += marker.tail.emplace_back(message(type, body));
+    if (type == 'D') marker.sent += std::exchange(marker.tail, {}).size();
+  }
+
+  void commit(Marker::Kind kind, const std::string& completion = "") {
+    if (rows.empty()) return;
+    auto& written = wal.emplace_back(Commit{marker, std::exchange(rows, {}), wire.size()}).marker;
+    written.kind = kind;
+    if (!completion.empty()) written.tail.push_back(completion);
+  }
+
+  char status;
+  bool is_lost;
+  std::string wire;
+  Marker marker{.request = 1};
+  std::vector<int> rows;
+  std::vector<Commit> wal;
+};
+
+struct Simulation {
+  explicit Simulation(unsigned seed) : chance(seed) {}
+  std::size_t up_to(std::size_t limit) { return chance() % (limit + 1); }
+
+  static SessionState new_state() {
+    SessionState state;
+    const auto entry = "\x08"s + int64(0) + int32(28) + std::string(28, 'x');
+    state.take(*Framer().peek(message('~', int32(0) + entry)));
+    state.take(*Framer().peek(message('Z', "I")));
+    return state;
+  }
+
+  void send_requests() {
+    for (int number = 0; statements.size() < 2 || up_to(3) > 0; ++number) {
+      statements.push_back(static_cast<Statement>(up_to(statement_count - 1)));
+      auto request = request_for(statements.back(), number, up_to(1) == 0);
+      Framer framer;
+      consume(framer, request, buffer_size, [&](const Piece& piece) {
+        conversation.from_client(piece);
+        return true;
+      });
+    }
+  }
+
+  // As Relay::read_answers(). Returns what it withholds.
+  std::string receive(std::string bytes, SessionState& state) {
+    Framer framer;
+    for (std::size_t due = 0; (due = due_answers(conversation, framer, bytes)) > 0;) {
+      auto part = bytes.substr(0, due);
+      consume(framer, part, buffer_size, [&](const Piece& piece) {
+        state.take(piece);
+        conversation.from_server(piece);
+        answers += piece.raw;
+        return true;
+      });
+      bytes.erase(0, due - part.size());
+      if (!part.empty()) break;
+    }
+    return bytes;
+  }
+
+  // Returns false if no request is left for a further server.
+  bool serve(bool crashes, bool is_suspect) {
+    ModelServer server(conversation.status());
+    server.run(std::string(*conversation.journal()));
+    auto state = new_state();
+    const auto arrived = crashes ? up_to(server.wire.size()) : server.wire.size();
+    const auto withheld = receive(server.wire.substr(0, arrived), state);
+
+    // An answer that follows a commit has waited for a standby. Another commit can be on one primary,
+    // and lost on the next if the verdict was interrupted.
+    const auto confirmed = static_cast<std::size_t>(std::count_if(
+        server.wal.begin(), server.wal.end(), [&](auto& it) { return it.sent < arrived; }));
+    auto kept = server.wal.size();
+    for (auto primaries = 1 + up_to(1); primaries > 0; --primaries)
+      kept = confirmed + up_to(kept - confirmed);
+    Evidence evidence(std::in_place);
+    for (std::size_t at = 0; at < kept; ++at) {
+      const auto& [marker, rows, sent] = server.wal[at];
+      database.insert(rows.begin(), rows.end());
+      if (!evidence->empty() && evidence->back().request == marker.request) evidence->pop_back();
+      if (marker.request >= state.request()) evidence->push_back(marker);
+    }
+    if (up_to(30) == 0) evidence.reset();
+
+    const auto settlement = settle(conversation, state, withheld, evidence, is_suspect);
+    answers += settlement.answers;
+    seen.insert(settlement.outcomes.begin(), settlement.outcomes.end());
+    if (settlement.end) {
+      const auto [code, text] = failure_for(settlement.outcomes.back());
+      answers += conversation.fail_open_requests(error_message("ERROR", code, text)).now;
+    }
+    return conversation.has_open_work();
+  }
+
+  void check() {
+    // The writes whose outcome the client learns with the end of their transaction.
+    std::vector<int> open;
+    std::string error;
+    int number = 0;
+    Framer framer;
+    consume(framer, answers, buffer_size, [&](const Piece& piece) {
+      if (piece.type == 'E' && error != "08007") error = ServerError(piece.body).code;
+      if (piece.type != 'Z') return true;
+      const auto statement = statements.at(static_cast<std::size_t>(number));
+      if (statement == inserts || statement == returns || statement == half_commits)
+        open.push_back(number);
+      ++number;
+      if (error == "08007") open.clear();
+      if (piece.body != "I" && error.empty()) return true;
+      for (const int row : std::exchange(open, {})) CHECK(database.count(row) == error.empty());
+      if (error != "08007") error.clear();
+      return true;
+    });
+    CHECK(static_cast<std::size_t>(number) == statements.size());
+    for (const int row : database) CHECK(database.count(row) == 1);
+  }
+
+  std::mt19937 chance;
+  std::vector<Statement> statements;
+  Conversation conversation;
+  std::string answers;
+  std::multiset<int> database;
+  std::set<Outcome> seen;
+};
+
+TEST_CASE("verdict: a success is in the database once, and a 40001 is not") {
+  std::set<Outcome> seen;
+  for (unsigned seed = 0; seed < 20'000; ++seed) {
+    CAPTURE(seed);
+    Simulation simulation(seed);
+    simulation.send_requests();
+    // The next server can crash, too.
+    if (simulation.serve(true, seed % 4 == 0) && simulation.serve(seed % 3 == 0, true))
+      CHECK(!simulation.serve(false, true));
+    simulation.check();
+    seen.merge(simulation.seen);
+  }
+  CHECK(seen.size() == 6);
+}
+
+TEST_CASE("verdict: only a request that is known to be harmless runs again") {
+  const Facts harmless{.has_evidence = true, .can_be_sent_again = true, .is_suspect = false};
+  const auto with = [&](auto Facts::*fact, auto value) {
+    auto facts = harmless;
+    facts.*fact = value;
+    return outcome_of(facts);
+  };
+  CHECK(outcome_of(harmless) == Outcome::repeated);
+  CHECK(with(&Facts::is_suspect, true) == Outcome::rolled_back);
+  CHECK(with(&Facts::can_be_sent_again, false) == Outcome::rolled_back);
+  CHECK(with(&Facts::has_evidence, false) == Outcome::unknown);
+  CHECK(with(&Facts::has_later_marker, true) == Outcome::unknown);
+  CHECK(with(&Facts::marker, Marker::Kind::outside) == Outcome::outside);
+  CHECK(with(&Facts::marker, static_cast<Marker::Kind>('?')) == Outcome::unknown);
+}
+
+}  // namespace
+}  // namespace router::proxy
