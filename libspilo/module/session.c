@@ -59,7 +59,7 @@ static char restore_outcome;
 static StringInfo verdict;  // for the next report
 static bool has_prepared_in_sql;
 static char risks, reported_risks;
-static bool listens_anew, has_unreported_commit;  // since the last idle report
+static bool listens_anew, has_unreported_commit, sends_committing;  // since the last idle report
 static XLogRecPtr own_commit, reported_position;
 
 void pin_session(const char* reason, const char* detail) {
@@ -269,10 +269,10 @@ void report_committing_state(void) {
   begin_report(&report);
   initStringInfo(&value);
   // The report of an earlier commit in this request must not stand.
-  if (has_unreported_commit || settings_may_have_changed(false)) {
+  if (sends_committing || settings_may_have_changed(false)) {
     if (describe_settings(&value, !has_unreported_commit) != NULL)
       unsettle_session();
-    else if (has_unreported_commit || is_new(PART_SETTINGS, &value))
+    else if ((sends_committing |= is_new(PART_SETTINGS, &value)))
       put_entry(&report, PART_COMMITTING, 0, value.data, value.len);
   }
 
@@ -287,7 +287,7 @@ static void update_risks(bool is_idle) {
   if (is_idle) {
     const bool is_unmarked = session_reports == REPORTS_FOR_READS || RecoveryInProgress();
     risks = (is_unmarked ? UNMARKED : 0) | (risks & HAS_EFFECTS);
-    listens_anew = has_unreported_commit = false;
+    listens_anew = has_unreported_commit = sends_committing = false;
   }
   if (has_unreported_commit) risks |= UNSETTLED;
   if (own_commit != InvalidXLogRecPtr && own_commit <= acknowledged_position())
