@@ -73,6 +73,7 @@ COPY, COPY_END = query("COPY marks (n) FROM STDIN"), message("d", b"2\n") + mess
 COPY_BEGUN = COPY + message("d", b"1\n"), "G"
 PAUSE = "SELECT pause(1)"
 MAKE_TABLE = f"CREATE TABLE made.{OWNER} ()"
+MAKE_INDEX = f"CREATE INDEX CONCURRENTLY {OWNER} ON made.{{}} (n)"
 
 
 def idle_sessions() -> list[Case]:
@@ -193,16 +194,11 @@ def committed_requests() -> list[Case]:
         success(At.MUTED, add(1), f"{ADDED},I", "1"),
         success(At.MUTED, extended(add(1)) + SYNC, f"1,2,n,{ADDED},I", "1"),
         success(At.MUTED, "COMMIT", "COMMIT,I", "1", *OPEN),
-        success(At.MUTED, "CALL mark_twice(1)", "CALL,I", "1 2"),
+        Case(At.MUTED, ["CALL mark_twice(1)"], {"CALL,I": "1 2"}, ends=None),
         success(At.MUTED, block("PERFORM once()", "NOTIFY news"), "DO,I", ""),
         success(At.MUTED, PREPARE, "PREPARE TRANSACTION,I", "prepared", *OPEN),
         success(At.MUTED, f"ROLLBACK PREPARED '{OWNER}'", "ROLLBACK PREPARED,I", "", *PREPARED),
-        success(
-            At.MUTED,
-            f"CREATE INDEX CONCURRENTLY {OWNER} ON made.quiet (n)",
-            "CREATE INDEX,I",
-            "made",
-        ),
+        Case(At.MUTED, [MAKE_INDEX.format("quiet")], {"CREATE INDEX,I": "made"}, ends=None),
         Case(At.MUTED, [add(1) + " RETURNING n"], {COMMITTED: "1"}),
         Case(At.MUTED, [add("change(1)")], {f"{ADDED},I": "1"}, ends=None),
         Case(At.MUTED, [add(1), add(2)], {f"(?:(?:{ADDED},I|{UNKNOWN}),?){{2}}": "1 2"}),
@@ -225,13 +221,14 @@ def partial_requests() -> list[Case]:
         partly(At.BLOCKED, block(add("change(1)"), "COMMIT", add("pause(2)")), "1"),
         partly(At.BLOCKED, TWO_COMMITS, "1"),
         partly(At.BLOCKED, extended(add(1)) + extended("COMMIT") + extended(PAUSE) + SYNC, "1"),
-        partly(At.BLOCKED, f"CREATE INDEX CONCURRENTLY {OWNER} ON made.busy (n)", "invalid"),
+        partly(At.BLOCKED, MAKE_INDEX.format("busy"), "invalid"),
         partly(At.APPLYING, f"COMMIT; {add(2)}", "1", *OPEN),
         partly(At.APPLYING, "CALL mark_twice(1)", "1"),
         partly(At.BLOCKED, link, "1"),
         partly(At.BLOCKED, f"{remote}; {PAUSE}", ""),
         partly(At.BLOCKED, f"SELECT run_program(); {PAUSE}", ""),
         partly(At.BLOCKED, f"SELECT untrusted(); {PAUSE}", ""),
+        partly(At.BLOCKED, f"SELECT listed(); {PAUSE}", ""),
         partly(At.BLOCKED, f"SELECT pg_cancel_backend(0); {PAUSE}", ""),
         Case(At.MUTED, [remote], {f"{ADDED},I|{PARTLY}": "1"}, ends=None),
         # The next statement of the client must not commit alone.

@@ -62,3 +62,6 @@ CREATE FUNCTION made.handler() RETURNS language_handler LANGUAGE c
   AS '$libdir/plpgsql', 'plpgsql_call_handler';
 CREATE LANGUAGE plloose HANDLER made.handler;
 CREATE FUNCTION untrusted() RETURNS int LANGUAGE plloose AS 'BEGIN RETURN 1; END';
+-- A library without state can still act outside, as a client for HTTP does.
+CREATE OR REPLACE FUNCTION listed() RETURNS bool LANGUAGE c AS '$libdir/isn', 'weak_input_status';
+ALTER ROLE app SET spilo.stateless_libraries = isn;

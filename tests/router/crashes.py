@@ -305,12 +305,12 @@ def broken_connection() -> None:
 
 
 def lost_commits(stall: str, fail_over: str) -> None:
-    """The new leader lacks acknowledged commits, so no session goes on, and no verdict is sure."""
+    """The new leader lacks an acknowledged commit, and the marker of an outside action."""
     blocker, observer = begin_round(), superuser()
     do("note_leader")
     idle = Session(Case(At.LATER, [add(2)], {CLOSED: ""}, [add(1)], ends=True), 0)
-    half = block(add(1), "COMMIT", add("pause(2)"))
-    busy = Session(Case(At.BLOCKED, [half], {UNKNOWN: ""}, ends=True), 1)
+    acts = f"SELECT run_program(); {add('pause(1)')}"
+    busy = Session(Case(At.BLOCKED, [acts], {UNKNOWN: ""}), 1)
     do(stall)
     idle.prepare()
     busy.send()
