@@ -135,9 +135,10 @@ def without_module(count: int) -> None:
 
 
 def full_server(count: int) -> None:
-    """Sessions leave room for the next worker of their router."""
+    """Sessions that can't sleep leave room for the next worker of their router."""
     clients: list[Client] = []
-    while (said := outcome(lambda: clients.append(connect()))) == "None":
+    options = "-c spilo.move=off"
+    while (said := outcome(lambda: clients.append(connect(options=options)))) == "None":
         continue
     expect(said.startswith("53300") and "reserved for routers" in said, True, said)
     expect(len(clients) > 80, True, len(clients))
