@@ -5,7 +5,7 @@ check_crashes() { CLIENTS=crashes.py check_sessions "$1"; }
 configure() { need ctl edit-config --force "$@"; }
 create_crash_objects() { need sql "$LEADER" "$(<"$here/crash_objects.sql")"; }
 # As in a cluster with the default settings.
-step_strict_mode() { configure -s synchronous_mode_strict=true; }
+step_strict_mode() { configure -s synchronous_mode_strict=true -s primary_response_timeout=25; }
 
 # ---- faults -------------------------------------------------------------------------------------
 
@@ -105,7 +105,7 @@ step_random_crashes() {
   local -x PGPORT=6434 PQ_DRIVER=$WORK/obey_pq
   local -x NODE_PATH=$node_pg_root/usr/share/nodejs:$node_pg_root/usr/lib/nodejs
   build_go_driver obey_pq
-  configure -s silence_timeout=500ms -s retry_timeout=1
+  configure -s silence_timeout=500ms
   CLIENTS=random_crashes.py check_sessions all
-  configure -s silence_timeout= -s "retry_timeout=$RETRY_TIMEOUT" -s primary_start_timeout=0
+  configure -s silence_timeout= -s primary_start_timeout=0
 }

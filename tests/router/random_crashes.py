@@ -310,6 +310,7 @@ def main() -> None:
     while kinds.total() < count and not problems:
         first = next(numbers)
         kinds[kind := crash(workers, chance)] += 1
+        print(f"crash {kinds.total()}: {kind}", flush=True)
         verify(workers, first if kinds.total() < count else 0)
         problems = [f"{it.owner} {problem}" for it in workers for problem in it.problems]
     for worker in workers:
@@ -320,7 +321,7 @@ def main() -> None:
     names = "repeated", "rolled_back", "committed", "unknown"
     print("interrupted requests:", {name: do(f"count_interrupted {name}") for name in names})
     if problems:
-        print(f"in crash {kinds.total()}, {kind}:", *problems[:20], sep="\n")
+        print(*problems[:20], sep="\n")
         sys.exit(1)
     closed = sum(worker.counts["closed sessions"] for worker in workers)
     expect(closed <= count * len(workers) / 5, True, "at most a fifth of the sessions are closed")

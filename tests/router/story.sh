@@ -7,7 +7,7 @@
 # After the step `strict`, the targets for waits, throughput and memory count, too. They need a quiet machine and an optimised build.
 set -uo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-BIN=$(realpath "$1") STORE=$2 NETWORK=1 TTL=${TTL:-12} RETRY_TIMEOUT=4 WAL_SEGMENT_MB=1 PATH=$PATH:/usr/sbin
+BIN=$(realpath "$1") STORE=$2 NETWORK=1 TTL=${TTL:-12} RETRY_TIMEOUT=$((TTL < 6 ? 1 : 4)) WAL_SEGMENT_MB=1 PATH=$PATH:/usr/sbin
 shift 2
 source "$here/../support/install.sh"
 skip() { echo "skipped: $*"; exit 77; }
