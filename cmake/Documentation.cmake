@@ -10,6 +10,10 @@ function(spilo_install_documentation source destination)
     cmake_path(GET path PARENT_PATH directory)
     file(INSTALL DESTINATION "${destination}/${directory}" TYPE FILE FILES "${source}/${path}")
 
+    if(EXISTS "${source}/${directory}/go.mod")  # a Go module builds only as a whole
+      file(GLOB module RELATIVE "${source}" "${source}/${directory}/*.go" "${source}/${directory}/go.mod")
+      list(APPEND waiting ${module})
+    endif()
     if(path MATCHES "\\.md$")
       file(READ "${source}/${path}" text)
       string(REPLACE "](" "<link>" text "${text}")  # CMake does not split a list whose brackets are unbalanced

@@ -33,7 +33,8 @@ stage() {
     "$staged"/{libspilo1,python3-spilo}/usr/share/doc
   mkdir -p "$staged/spilo/usr/lib/spilo/stores"
   dpkg-deb --fsys-tarfile "$work"/debian/libspilo-dev_*.deb |
-    tar -C "$devel" -x --wildcards '*.h' ./usr/lib/{libspilo.so,pkgconfig/spilo-c.pc}
+    tar -C "$devel" -x --wildcards '*.h' ./usr/lib/{libspilo.so,pkgconfig/spilo-c.pc} \
+      ./usr/share/spilo/go
 }
 
 check_binaries() {

@@ -38,7 +38,8 @@ License: Apache-2.0
 Requires: libspilo1 = %{version}-%{release}
 
 %description -n libspilo-devel
-The C headers and the file for pkg-config, for programs and store plug-ins.
+The C headers and the file for pkg-config, for programs and store plug-ins,
+and the Go package.
 
 %package -n python3-spilo
 Summary: High availability for PostgreSQL: Python 3 module
@@ -59,7 +60,7 @@ for package in spilo libspilo1 libspilo-devel python3-spilo; do
   find usr -type d -path '*spilo*' -printf '%%%%dir "/%%p"\n' -o -type d -o \
     -name '*.pyc' -printf '%%%%ghost "/%%p"\n' -o \
     -path 'usr/share/licenses/*' -printf '%%%%license "/%%p"\n' -o \
-    -path 'usr/share/*' -printf '%%%%doc "/%%p"\n' -o \
+    -path 'usr/share/*' ! -path 'usr/share/spilo/go/*' -printf '%%%%doc "/%%p"\n' -o \
     -printf '"/%%p"\n' >"%{_builddir}/$package.files"
 done
 

@@ -35,7 +35,7 @@ TEST_CASE("Client and the C interface have each cluster operation of spiloctl") 
       BY_CALL("upgrade --to", upgrade(18), upgrade),
       BY_CALL("upgrade --check", check_upgrade(18), check_upgrade),
       BY_CALL("upgrade --abort", abort_upgrade(), abort_upgrade),
-      BY_CALL("upgrade --keep", upgrade(18, {.keep = "n3"}), upgrade_keeping),
+      BY_CALL("upgrade --keep", upgrade(18, {.keep = "n3"}), upgrade_with),
       BY_CALL("upgrade --rollback", rollback_upgrade(), rollback_upgrade),
       BY_CALL("upgrade --finalize", finalize_upgrade(), finalize_upgrade),
       BY_CALL("demote-cluster", demote_cluster({}), demote_cluster),

@@ -12,7 +12,4 @@ if(SPILO_BUILD_PROGRAMS)
   add_test(NAME examples_embedding COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/embedding_test.sh $<TARGET_FILE_DIR:spilod> $<TARGET_FILE_DIR:spilo_c>)
   set_tests_properties(examples_embedding PROPERTIES LABELS slow TIMEOUT 900 COST 40)
   spilo_basic(examples_embedding NEEDS spilod embed_agent embed_client embed_members c_tests client_stores)
-
-  add_test(NAME examples_go COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/go_test.sh $<TARGET_FILE_DIR:spilod> $<TARGET_FILE_DIR:spilo_c>)
-  set_tests_properties(examples_go PROPERTIES LABELS slow TIMEOUT 900 COST 15 SKIP_RETURN_CODE 77)
 endif()

@@ -40,6 +40,8 @@ read -ra flags < <(pkg-config --cflags --libs spilo-c)
 [ "$(ldd members | grep -c "$root/usr/lib64/spilo/")" = 3 ] || die "private libraries are not used"
 [ "$(PYTHONPATH=$root/usr/lib/python3.9/site-packages /usr/bin/python3 -B -c \
   'import spilo; print(spilo.LIBRARY_VERSION)')" = "$version" ] || die "Python does not work"
+rpm -qpl libspilo-devel-*.rpm | grep -x /usr/share/spilo/go/go.mod || die "no Go package"
+! rpm -qpd libspilo-devel-*.rpm | grep /go/ || die "a system without documents would lack Go files"
 
 rpm_in_root --erase spilo libspilo1 libspilo-devel python3-spilo
 ! find "$root/usr" -path "$root/usr/*spilo*" | grep . || die "files are left"

@@ -1,5 +1,7 @@
 """Operates a real cluster. cluster_test.sh runs its node n1, and has written the file of n2."""
 
+import dataclasses
+import json
 import logging
 import os
 import threading
@@ -100,6 +102,9 @@ class ClusterTest(Case):
         self.client.schedule_switchover(at, "n2", leader="n1")
         expected = spilo.ScheduledSwitchover(at=at, candidate="n2")
         self.assertEqual(self.client.state().scheduled_switchover, expected)
+        written = json.loads(json.dumps(dataclasses.asdict(self.client.state())))
+        self.assertEqual(written["leader"]["role"], "leader")
+        self.assertEqual(datetime.fromisoformat(written["scheduled_switchover"]["at"]["iso"]), at)
         self.client.flush_switchover()
         self.assertIsNone(self.client.state().scheduled_switchover)
 

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import spilo
 from support import Case, ctrl_c, run_python, waits_in
@@ -101,6 +102,10 @@ class ErrorTest(Case):
             (ValueError, "list of names", lambda: client.rolling_restart("n1")),
             (ValueError, "if_pending", lambda: client.restart("n1", if_pending=wrong)),
             (ValueError, "start_timeout", lambda: client.restart("n1", start_timeout=-1)),
+            (ValueError, "wait", lambda: client.restart("n1", wait=-1)),
+            (ValueError, "wait", lambda: client.upgrade(18, keep="n3", wait=-1)),
+            (ValueError, "no_terminate", lambda: client.rolling_restart(no_terminate=wrong)),
+            (ValueError, "`terminate", lambda: client.upgrade(18, terminate=wrong)),
             (TypeError, "as a str", lambda: client.rolling_restart([unset], timeout=1)),
             (TypeError, "True or False", lambda: client.failover("n1", accept_loss=wrong)),
             (TypeError, "as a dict", lambda: client.patch_config(wrong)),
@@ -172,6 +177,16 @@ class InterruptionTest(Case):
         self.assertEqual(ended.returncode, -signal.SIGINT, ended.stderr)
         if sys.version_info >= (3, 11):  # earlier exceptions have no notes
             self.assertIn("the interrupted call has changed nothing", ended.stderr)
+
+    def test_the_recipe_of_the_page_keeps_the_interrupt(self) -> None:
+        page = (Path(__file__).parents[2] / "libspilo/python/README.md").read_text()
+        [recipe] = [part for part in page.split("```") if "except KeyboardInterrupt" in part]
+        client = mock.Mock()
+        client.switchover.side_effect = KeyboardInterrupt
+        client.flush_switchover.side_effect = spilo.ConflictError("the handover has begun")
+        with self.assertRaises(KeyboardInterrupt):
+            exec(recipe.removeprefix("python"), {"spilo": spilo, "client": client, "print": client})
+        client.flush_switchover.assert_called_once()
 
     def test_cancel_ends_related_clients_but_no_clone(self) -> None:
         url, asked = self.silent_store()

@@ -1,14 +1,17 @@
 """Compares the package with spilo.h, so that the package cannot fall behind the C interface."""
 
 import ctypes
+import dataclasses
+import json
 import logging
+import pickle
 import re
 import unittest
 from pathlib import Path
 from typing import Any
 
 import spilo
-from spilo import _c, _errors, _library, _structs, _values
+from spilo import _c, _convert, _errors, _library, _structs, _values
 
 TOP = Path(__file__).parents[2]
 HEADER = re.sub(r"//.*", "", (TOP / "libspilo/include/spilo/spilo.h").read_text())
@@ -17,7 +20,7 @@ SOURCES = "".join(path.read_text() for path in Path(spilo.__file__).parent.glob(
 # The package binds another function that can do all that these do.
 SUPERSEDED = {
     "spilo_client_switchover": "spilo_client_switchover_with",
-    "spilo_client_upgrade": "spilo_client_upgrade_keeping",
+    "spilo_client_upgrade": "spilo_client_upgrade_with",
     "spilo_client_restart": "spilo_client_restart_with",
     "spilo_client_watch": "spilo_client_watch_into",
 }
@@ -119,6 +122,18 @@ class HeaderTest(unittest.TestCase):
     def test_numbers_of_a_later_library_are_safe(self) -> None:
         self.assertIs(spilo.MemberRole(99), spilo.MemberRole.UNKNOWN)
         self.assertTrue(_errors.error_of(99, "new").may_have_changed)
+
+    def test_json_writes_each_name_and_date(self) -> None:
+        for kind in _values._Growing.__subclasses__():
+            for one in kind:
+                self.assertEqual(json.dumps(one), f'"{one.name.lower()}"')
+                self.assertEqual(f"{one}", f"{kind.__name__}.{one.name}")
+                self.assertIs(pickle.loads(pickle.dumps(one)), one)
+
+        order = spilo.ScheduledSwitchover(at=_convert.date_at(1500), candidate=None)
+        self.assertEqual(pickle.loads(pickle.dumps(order)), order)
+        self.assertEqual(order.at.timestamp(), 1.5)
+        self.assertIn("1970-01-01T00:00:01.500000+00:00", json.dumps(dataclasses.asdict(order)))
 
     def test_the_package_has_the_version_of_the_library(self) -> None:
         self.assertEqual(spilo.__version__, spilo.LIBRARY_VERSION, "raise it in _version.py")

@@ -38,8 +38,8 @@ int spilo_client_patch_config(spilo_client*, const char*, int64_t, char**, char*
 int spilo_client_check_upgrade(spilo_client*, int, int64_t, char**, char**);
 int spilo_client_upgrade(spilo_client*, int, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_abort_upgrade(spilo_client*, int64_t, char**);
-int spilo_client_upgrade_keeping(
-    spilo_client*, int, const char*, spilo_on_phase, void*, int64_t, char**, char**);
+int spilo_client_upgrade_with(
+    spilo_client*, int, const char* const*, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_rollback_upgrade(spilo_client*, unsigned, spilo_on_phase, void*, int64_t, char**);
 int spilo_client_finalize_upgrade(spilo_client*, int64_t, char**);
 int spilo_client_rolling_restart(

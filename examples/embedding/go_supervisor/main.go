@@ -1,59 +1,80 @@
-// Command go_supervisor runs a node until SIGTERM or SIGINT, and prints its events.
+// Command go_supervisor runs a node until SIGTERM or SIGINT, and prints its events. At SIGHUP it
+// replaces itself with its binary, which can be a new one, while PostgreSQL keeps running.
 //
 //	go build    # needs the package libspilo-dev
 //	./go_supervisor node.yml
+//	sudo ./go_supervisor -user postgres node.yml
 package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log"
 	"os"
 	"os/signal"
 	"syscall"
-	"time"
+
+	"spilo"
 )
 
-type printer struct{}
-
-func (printer) Log(severity, message string) { log.Printf("[%s] %s", severity, message) }
-
-func (printer) RoleChanged(role string) { fmt.Println("role:", role) }
-
-// PostgreSQL still accepts writes here, so a real supervisor would complete its jobs.
-func (printer) BeforeDemotion(reason string) { fmt.Println("demotion:", reason) }
-
-func run(file string) error {
+func run(file, user string) error {
+	binary, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
 	ctx, release := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer release()
 
-	configuration, err := os.ReadFile(file)
+	agent, err := spilo.AgentFromFile(file, spilo.AgentOptions{
+		User:   user,
+		OnLog:  func(level spilo.Severity, message string) { log.Printf("[%s] %s", level, message) },
+		OnRole: func(_, role spilo.Role) { fmt.Println("role:", role) },
+		// PostgreSQL still accepts writes here, so a real supervisor would complete its jobs.
+		BeforeDemotion: func(reason string) { fmt.Println("demotion:", reason) },
+	})
 	if err != nil {
 		return err
-	}
-	agent, err := Open(string(configuration), printer{}, 5*time.Second)
-	if err != nil {
-		return fmt.Errorf("%s: %w", file, err)
 	}
 	defer agent.Close()
 
-	if err = agent.Start(ctx); err == nil {
-		err = agent.Wait(ctx)
-	}
-	if ctx.Err() == nil {
-		return err
-	}
+	ended := make(chan error, 1)
+	go func() {
+		err := agent.Start(ctx)
+		if err == nil {
+			err = agent.Wait(ctx)
+		}
+		ended <- err
+	}()
 
-	// The signal has cancelled only the wait. The node still runs.
-	return agent.Stop(context.Background())
+	for {
+		select {
+		case <-hangups:
+			if err := agent.Detach(context.Background()); err != nil {
+				log.Printf("[ERROR] the supervisor was not replaced: %v", err)
+				continue
+			}
+			return syscall.Exec(binary, os.Args, os.Environ())
+		case err := <-ended:
+			if ctx.Err() == nil {
+				return err
+			}
+			// The signal has cancelled only the wait. The node still runs.
+			return agent.Stop(context.Background())
+		}
+	}
 }
 
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: go_supervisor NODE_FILE")
+	user := flag.String("user", "", "the user that runs PostgreSQL, if the supervisor is root")
+	flag.Parse()
+	if flag.NArg() != 1 {
+		fmt.Fprintln(os.Stderr, "usage: go_supervisor [-user NAME] NODE_FILE")
 		os.Exit(2)
 	}
-	if err := run(os.Args[1]); err != nil {
+	if err := run(flag.Arg(0), *user); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -217,15 +217,17 @@ int spilo_client_upgrade(spilo_client* client,
                          char** error);
 /// Makes the running upgrade go back to the old version.
 int spilo_client_abort_upgrade(spilo_client* client, int64_t limit_ms, char** error);
-/// Like spilo_client_upgrade(), but leaves the replica `keep` on the old version. It can be null.
-int spilo_client_upgrade_keeping(spilo_client* client,
-                                 int to,
-                                 const char* keep,
-                                 spilo_on_phase on_phase,
-                                 void* context,
-                                 int64_t limit_ms,
-                                 char** notes,
-                                 char** error);
+/// Like spilo_client_upgrade(). `options` is null, or has names and values in turn and then null.
+/// `keep` names a replica that stays on the old version. `no_terminate`, `terminate` and `wait` follow
+/// spilo::WorkOptions.
+int spilo_client_upgrade_with(spilo_client* client,
+                              int to,
+                              const char* const* options,
+                              spilo_on_phase on_phase,
+                              void* context,
+                              int64_t limit_ms,
+                              char** notes,
+                              char** error);
 /// Returns to the kept replica. Without #SPILO_ACCEPT_LOSS in `flags` it changes nothing, and
 /// `*error` says which commits would be lost. `on_phase` can be null.
 int spilo_client_rollback_upgrade(spilo_client* client,

@@ -90,9 +90,7 @@ client_patch_config = _blocking("spilo_client_patch_config", _LINES, c_char_p)
 client_replace_config = _blocking("spilo_client_replace_config", _LINES, c_char_p)
 
 client_check_upgrade = _blocking("spilo_client_check_upgrade", _LINES, c_int)
-client_upgrade_keeping = _blocking(
-    "spilo_client_upgrade_keeping", _LINES, c_int, c_char_p, *_PHASES
-)
+client_upgrade_with = _blocking("spilo_client_upgrade_with", _LINES, c_int, _OPTIONS, *_PHASES)
 client_rollback_upgrade = _blocking("spilo_client_rollback_upgrade", NOTHING, c_uint, *_PHASES)
 client_finalize_upgrade = _blocking("spilo_client_finalize_upgrade", NOTHING)
 client_abort_upgrade = _blocking("spilo_client_abort_upgrade", NOTHING)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 from ctypes import Array, byref, c_char_p
-from datetime import datetime, timezone
+from datetime import datetime
 from typing import Any
 
 from . import _c as c
 from ._caller import Caller, OnPhase, Post
-from ._convert import as_json, date_in_ms, milliseconds, options
+from ._convert import Option, as_json, date_at, date_in_ms, milliseconds, options
 from ._errors import InvalidArgumentError, opening_file
 from ._library import Handle, take_text
 from ._values import (
@@ -111,7 +111,7 @@ class Client(Caller):
         """The latest commands and changes, the oldest first."""
         return tuple(
             ClusterEvent(
-                time=datetime.fromtimestamp(row.pop("time_ms") / 1000, timezone.utc),
+                time=date_at(row.pop("time_ms")),
                 **_known_fields(ClusterEvent, row),
             )
             for row in json.loads(self._read(c.client_events, timeout=timeout))
@@ -228,6 +228,9 @@ class Client(Caller):
         if_pending: bool = False,
         if_older_than: str | None = None,
         start_timeout: int | None = None,
+        no_terminate: bool = False,
+        terminate: bool = False,
+        wait: int | None = None,
         on_phase: OnPhase | None = None,
         timeout: float | None = 300,
     ) -> None:
@@ -236,8 +239,13 @@ class Client(Caller):
         The call raises ConflictError if `if_pending` is set and no changed parameter needs a
         restart, or if the server is not older than the version `if_older_than`, such as "17.4".
         A primary that needs more than `start_timeout` seconds to start is failed over.
+
+        The call first waits for DDL and index builds; with `no_terminate` also for long
+        transactions, and with `terminate` for nothing. After `wait` seconds (default: 600), or half
+        of `timeout`, it fails and names the work.
         """
-        wishes = _restart_options(if_pending, if_older_than, start_timeout)
+        work = _work(no_terminate, terminate, wait)
+        wishes = _restart_options(if_pending, if_older_than, start_timeout, work)
         self._change(c.client_restart_with, member, wishes, on_phase=on_phase, timeout=timeout)
 
     def schedule_restart(
@@ -248,10 +256,13 @@ class Client(Caller):
         if_pending: bool = False,
         if_older_than: str | None = None,
         start_timeout: int | None = None,
+        no_terminate: bool = False,
+        terminate: bool = False,
         timeout: float | None = 30,
     ) -> None:
         """Orders a restart for a date, which needs a time zone. The conditions are tested then."""
-        wishes = _restart_options(if_pending, if_older_than, start_timeout)
+        work = _work(no_terminate, terminate, None)
+        wishes = _restart_options(if_pending, if_older_than, start_timeout, work)
         self._change(c.client_schedule_restart, date_in_ms(at), member, wishes, timeout=timeout)
 
     def flush_restart(self, member: str, *, timeout: float | None = 30) -> None:
@@ -264,13 +275,16 @@ class Client(Caller):
         *,
         if_pending: bool = False,
         if_older_than: str | None = None,
+        no_terminate: bool = False,
+        terminate: bool = False,
+        wait: int | None = None,
         on_phase: OnPhase | None = None,
         timeout: float | None = 3600,
     ) -> tuple[str, ...]:
         """Restarts the replicas one by one, switches over, and waits until all members stream.
 
         Returns the restarted members. `members` limits the restart; an empty list restarts none.
-        You can repeat the call after any failure.
+        You can repeat the call after any failure. It treats running work as restart() does.
         """
         if isinstance(members, str):
             raise InvalidArgumentError(f"`members` takes a list of names, such as [{members!r}]")
@@ -280,7 +294,8 @@ class Client(Caller):
         if members is not None and not chosen:  # in C, an empty list means all members
             return ()
 
-        wishes = options([*chosen, ("if_pending", if_pending), ("if_older_than", if_older_than)])
+        work = _work(no_terminate, terminate, wait)
+        wishes = _restart_options(if_pending, if_older_than, None, [*chosen, *work])
         return self._change(c.client_rolling_restart, wishes, on_phase=on_phase, timeout=timeout)
 
     def reload(self, member: str, *, timeout: float | None = 30) -> None:
@@ -341,15 +356,20 @@ class Client(Caller):
         to: int,
         *,
         keep: str | None = None,
+        no_terminate: bool = False,
+        terminate: bool = False,
+        wait: int | None = None,
         on_phase: OnPhase | None = None,
         timeout: float | None = 3600,
     ) -> tuple[str, ...]:
         """Upgrades the cluster to a major version, or follows the running upgrade to that version.
 
         The replica `keep` stays on the old version until finalize_upgrade() or rollback_upgrade().
-        Returns notes on what was lost, or must be done by hand.
+        Returns notes on what was lost, or must be done by hand. The call treats running work as
+        restart() does.
         """
-        return self._change(c.client_upgrade_keeping, to, keep, on_phase=on_phase, timeout=timeout)
+        wishes = options([("keep", keep), *_work(no_terminate, terminate, wait)])
+        return self._change(c.client_upgrade_with, to, wishes, on_phase=on_phase, timeout=timeout)
 
     def rollback_upgrade(
         self,
@@ -434,13 +454,18 @@ def _flag(flag: int, wanted: bool) -> int:
     return flag if wanted else 0
 
 
+def _work(no_terminate: bool, terminate: bool, wait: int | None) -> list[Option]:
+    return [("no_terminate", no_terminate), ("terminate", terminate), ("wait", wait)]
+
+
 def _restart_options(
-    if_pending: bool, if_older_than: str | None, start_timeout: int | None
+    if_pending: bool, if_older_than: str | None, start_timeout: int | None, more: list[Option]
 ) -> "Array[c_char_p]":
     return options(
         [
             ("if_pending", if_pending),
             ("if_older_than", if_older_than),
             ("start_timeout", start_timeout),
+            *more,
         ]
     )

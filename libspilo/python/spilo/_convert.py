@@ -8,12 +8,14 @@ import os
 from collections.abc import Iterable, Mapping
 from ctypes import Array, c_char_p
 from datetime import datetime, timedelta, timezone
-from typing import Any
+from typing import Any, Union
 
 from ._errors import InvalidArgumentError
-from ._values import Path
+from ._values import Date, Path
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+Option = tuple[str, Union[Path, int, None]]
+
+_EPOCH = Date(1970, 1, 1, tzinfo=timezone.utc)
 _MILLISECOND = timedelta(milliseconds=1)
 _FOREVER = 2**63 - 1
 
@@ -51,11 +53,15 @@ def date_in_ms(at: datetime) -> int:
     return (at - _EPOCH) // _MILLISECOND
 
 
+def date_at(at_ms: int) -> datetime:
+    return _EPOCH + at_ms * _MILLISECOND
+
+
 def date_of_ms(at_ms: int) -> datetime | None:
-    return _EPOCH + at_ms * _MILLISECOND if at_ms else None
+    return date_at(at_ms) if at_ms else None
 
 
-def options(pairs: Iterable[tuple[str, Path | int | None]]) -> "Array[c_char_p]":
+def options(pairs: Iterable[Option]) -> "Array[c_char_p]":
     """Makes a list of names and values that ends with null. It leaves out the values None."""
     texts: list[bytes] = []
     for name, value in pairs:

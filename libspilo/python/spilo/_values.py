@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import enum
 import logging
 import os
@@ -15,8 +16,31 @@ from ._compat import dataclass
 Path = Union[str, os.PathLike[str]]
 
 
-class _Growing(enum.Enum):
-    """A later library can have further values. These appear as UNKNOWN."""
+@dataclasses.dataclass(init=False, repr=False, eq=False)
+class Date(datetime):
+    """A datetime for which asdict() gives a value that the module json can write."""
+
+    iso: str = field(init=False)
+
+    def __getattr__(self, name: str) -> str:
+        if name != "iso":
+            raise AttributeError(name)
+        return self.isoformat()
+
+
+class _Growing(str, enum.Enum):
+    """A later library can have further values. These appear as UNKNOWN.
+
+    A member has the value of the C interface. It is also a text, which the module json writes.
+    """
+
+    def __new__(cls, value: object, text: str = "") -> "_Growing":
+        member = str.__new__(cls, text or value or "unknown")
+        member._value_ = value  # type: ignore[assignment]
+        return member
+
+    def __format__(self, format_spec: str) -> str:
+        return format(str(self), format_spec)  # before Python 3.12 it would give the value
 
     @classmethod
     def _missing_(cls, value: object) -> "_Growing":
@@ -27,30 +51,30 @@ class MemberRole(_Growing):
     """The part that a member has in the cluster."""
 
     UNKNOWN = None
-    REPLICA = 0  # Commits do not wait for this member.
-    LEADER = 1  # It holds the lock.
-    STANDBY_LEADER = 2  # It holds the lock of a standby cluster.
-    SYNC_STANDBY = 3  # Commits wait for this member.
-    QUORUM_STANDBY = 4  # Commits wait for some of the members with this role.
+    REPLICA = 0, "replica"  # Commits do not wait for this member.
+    LEADER = 1, "leader"  # It holds the lock.
+    STANDBY_LEADER = 2, "standby_leader"  # It holds the lock of a standby cluster.
+    SYNC_STANDBY = 3, "sync_standby"  # Commits wait for this member.
+    QUORUM_STANDBY = 4, "quorum_standby"  # Commits wait for some of the members with this role.
 
 
 class Role(_Growing):
     """The place of an agent's node in its cluster."""
 
     UNKNOWN = None
-    NONE = 0  # The server has not run yet, or the agent is ending.
-    REPLICA = 1  # The node does not lead.
-    STANDBY_LEADER = 2  # The node leads a standby cluster, which takes no writes.
-    PRIMARY = 3  # The node leads, and its server was promoted.
+    NONE = 0, "none"  # The server has not run yet, or the agent is ending.
+    REPLICA = 1, "replica"  # The node does not lead.
+    STANDBY_LEADER = 2, "standby_leader"  # The node leads a standby cluster, which takes no writes.
+    PRIMARY = 3, "primary"  # The node leads, and its server was promoted.
 
 
 class Event(_Growing):
     """What happens to one grant of an election's lock."""
 
     UNKNOWN = None
-    ACQUIRED = 0  # This participant has got the lock.
-    AT_RISK = 1  # The lease was not renewed in time; a third of it is left.
-    LOST = 2  # The lease has expired, or this participant has given the lock up.
+    ACQUIRED = 0, "acquired"  # This participant has got the lock.
+    AT_RISK = 1, "at_risk"  # The lease was not renewed in time; a third of it is left.
+    LOST = 2, "lost"  # The lease has expired, or this participant has given the lock up.
 
 
 class FindingLevel(_Growing):

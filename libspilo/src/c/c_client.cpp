@@ -364,23 +364,26 @@ int spilo_client_upgrade(spilo_client* client,
                          int64_t limit_ms,
                          char** notes,
                          char** error) {
-  return spilo_client_upgrade_keeping(
-      client, to, nullptr, on_phase, context, limit_ms, notes, error);
+  return spilo_client_upgrade_with(client, to, nullptr, on_phase, context, limit_ms, notes, error);
 }
 
-int spilo_client_upgrade_keeping(spilo_client* client,
-                                 int to,
-                                 const char* keep,
-                                 spilo_on_phase on_phase,
-                                 void* context,
-                                 int64_t limit_ms,
-                                 char** notes,
-                                 char** error) {
+int spilo_client_upgrade_with(spilo_client* client,
+                              int to,
+                              const char* const* options,
+                              spilo_on_phase on_phase,
+                              void* context,
+                              int64_t limit_ms,
+                              char** notes,
+                              char** error) {
   const auto upgrade = [&] {
-    const UpgradeOptions options{.on_phase = phase_callback(on_phase, context),
-                                 .limit = TimeLimit(limit_ms),
-                                 .keep = keep == nullptr ? "" : keep};
-    give_text(notes, as_lines(value_of(given(client, "client")->upgrade(to, options)).notes));
+    UpgradeOptions read{.on_phase = phase_callback(on_phase, context),
+                        .limit = TimeLimit(limit_ms)};
+    read_options(options, [&](const std::string& name, const std::string& value) {
+      if (name != "keep") return read_work_option(read.work, name, value);
+      read.keep = value;
+      return true;
+    });
+    give_text(notes, as_lines(value_of(given(client, "client")->upgrade(to, read)).notes));
   };
   return guarded(error, upgrade, notes);
 }

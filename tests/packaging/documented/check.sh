@@ -36,7 +36,14 @@ node_start n1
 need "n1 leads" soon leader_is n1
 if command -v go >/dev/null; then
   export PKG_CONFIG_PATH=$library/pkgconfig GOCACHE=$WORK/cache GOPROXY=off GOFLAGS=-buildvcs=false
-  need "go_supervisor is built" env -C "$examples/go_supervisor" go build -o "$WORK/supervisor"
+  cp -r "$examples/go_supervisor" "$WORK"
+  env -C "$WORK/go_supervisor" go mod edit -replace "spilo=$3/share/spilo/go"
+  need "go_supervisor is built" env -C "$WORK/go_supervisor" go build -o "$WORK/supervisor"
+  for example in "$3"/share/doc/spilo/examples/embedding/go_{supervisor,reconciler}; do
+    check "the installed ${example##*/} builds" env -C "$example" go build -o /dev/null
+  done
+  check "the Go package is installed" \
+    diff -r -x README.md "$here/../../../libspilo/go" "$3/share/spilo/go"
   check "go_supervisor" prints '^role: replica' "$WORK/supervisor" "$WORK/n2.yml"
 fi
 node_start n2

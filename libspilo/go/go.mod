@@ -1,0 +1,3 @@
+module spilo
+
+go 1.19
