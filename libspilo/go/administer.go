@@ -6,26 +6,27 @@ import "C"
 import (
 	"context"
 	"fmt"
+	"time"
 )
 
 // Pause turns automatic failover off, and waits until all members have confirmed this.
 func (c *Client) Pause(ctx context.Context) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_pause(h, k.limit, k.error)
+		return C.spilo_client_pause(h, k.limit(toChange), k.error)
 	})
 }
 
 // Resume ends the pause, and waits until all members have confirmed this.
 func (c *Client) Resume(ctx context.Context) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_resume(h, k.limit, k.error)
+		return C.spilo_client_resume(h, k.limit(toChange), k.error)
 	})
 }
 
 // Config reads the configuration of the cluster. Each number is a json.Number.
 func (c *Client) Config(ctx context.Context) (config map[string]any, err error) {
 	err = c.readJSON(ctx, &config, func(h cClient, k *call, out **C.char) C.int {
-		return C.spilo_client_config(h, k.limit, out, k.error)
+		return C.spilo_client_config(h, k.limit(toRead), out, k.error)
 	})
 	return config, err
 }
@@ -36,7 +37,7 @@ func (c *Client) PatchConfig(
 ) (warnings []string, err error) {
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
 		out := k.linesInto(&warnings)
-		return C.spilo_client_patch_config(h, k.json(patch), k.limit, out, k.error)
+		return C.spilo_client_patch_config(h, k.json(patch), k.limit(toChange), out, k.error)
 	})
 	return warnings, err
 }
@@ -50,7 +51,7 @@ func (c *Client) ReplaceConfig(
 	}
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
 		out := k.linesInto(&warnings)
-		return C.spilo_client_replace_config(h, k.json(config), k.limit, out, k.error)
+		return C.spilo_client_replace_config(h, k.json(config), k.limit(toChange), out, k.error)
 	})
 	return warnings, err
 }
@@ -58,7 +59,7 @@ func (c *Client) ReplaceConfig(
 // Remove deletes all keys of the cluster from the store. While a member leads, name that leader.
 func (c *Client) Remove(ctx context.Context, leader string) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_remove(h, k.optional(leader), k.limit, k.error)
+		return C.spilo_client_remove(h, k.optional(leader), k.limit(toChange), k.error)
 	})
 }
 
@@ -66,7 +67,8 @@ func (c *Client) Remove(ctx context.Context, leader string) error {
 // what would be lost.
 func (c *Client) CheckUpgrade(ctx context.Context, to int) (notes []string, err error) {
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_check_upgrade(h, major(to), k.limit, k.linesInto(&notes), k.error)
+		out := k.linesInto(&notes)
+		return C.spilo_client_check_upgrade(h, major(to), k.limit(10*time.Minute), out, k.error)
 	})
 	return notes, err
 }
@@ -83,7 +85,7 @@ type UpgradeOptions struct {
 func (c *Client) Upgrade(ctx context.Context, to int, o UpgradeOptions) (notes []string, err error) {
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
 		return C.spilo_client_upgrade_with(h, major(to), k.options(o.Work.pairs("keep", o.Keep)...),
-			onPhase, k.phases(o.OnPhase), k.limit, k.linesInto(&notes), k.error)
+			onPhase, k.phases(o.OnPhase), k.limit(time.Hour), k.linesInto(&notes), k.error)
 	})
 	return notes, err
 }
@@ -98,7 +100,7 @@ func major(to int) C.int {
 // AbortUpgrade makes the running upgrade go back to the old version.
 func (c *Client) AbortUpgrade(ctx context.Context) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_abort_upgrade(h, k.limit, k.error)
+		return C.spilo_client_abort_upgrade(h, k.limit(toChange), k.error)
 	})
 }
 
@@ -107,13 +109,13 @@ func (c *Client) AbortUpgrade(ctx context.Context) error {
 func (c *Client) RollbackUpgrade(ctx context.Context, o LossOptions) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
 		return C.spilo_client_rollback_upgrade(h, flag(C.SPILO_ACCEPT_LOSS, o.AcceptLoss),
-			onPhase, k.phases(o.OnPhase), k.limit, k.error)
+			onPhase, k.phases(o.OnPhase), k.limit(10*time.Minute), k.error)
 	})
 }
 
 // FinalizeUpgrade gives up the way back. The kept replica then gets a new base backup.
 func (c *Client) FinalizeUpgrade(ctx context.Context) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_finalize_upgrade(h, k.limit, k.error)
+		return C.spilo_client_finalize_upgrade(h, k.limit(toChange), k.error)
 	})
 }

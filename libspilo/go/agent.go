@@ -125,7 +125,7 @@ func newAgent(o AgentOptions, open func(*cAgent, *call) C.int) (*Agent, error) {
 // Start starts the node, and waits until the store has answered. The end of ctx ends only this wait.
 func (a *Agent) Start(ctx context.Context) error {
 	return a.service.change(ctx, func(h cAgent, k *call) C.int {
-		return C.spilo_agent_start(h, onRole, a.service.cell, k.limit, k.error)
+		return C.spilo_agent_start(h, onRole, a.service.cell, k.limit(forever), k.error)
 	})
 }
 
@@ -154,31 +154,31 @@ func (a *Agent) WaitFor(ctx context.Context, role Role) error {
 	for number, name := range roles {
 		if name == role {
 			return a.service.call(ctx, func(h cAgent, k *call) C.int {
-				return C.spilo_agent_wait_for(h, number, k.limit, k.error)
+				return C.spilo_agent_wait_for(h, number, k.limit(forever), k.error)
 			})
 		}
 	}
 	return newError(ErrInvalidArgument, fmt.Sprintf("a node never has the role %q", role))
 }
 
-// Wait waits until the agent has ended. It returns the reason, unless the agent was stopped.
+// Wait waits until the agent has ended. It returns the reason, unless it was told to end.
 func (a *Agent) Wait(ctx context.Context) error {
 	return a.service.call(ctx, func(h cAgent, k *call) C.int {
-		return C.spilo_agent_wait(h, k.limit, k.error)
+		return C.spilo_agent_wait(h, k.limit(forever), k.error)
 	})
 }
 
 // Reload applies the agent's file or text again. A mistake changes nothing.
 func (a *Agent) Reload(ctx context.Context) error {
 	return a.service.change(ctx, func(h cAgent, k *call) C.int {
-		return C.spilo_agent_reload(h, k.limit, k.error)
+		return C.spilo_agent_reload(h, k.limit(toChange), k.error)
 	})
 }
 
 // ReloadText applies a new text, which later reloads use, too. A mistake changes nothing.
 func (a *Agent) ReloadText(ctx context.Context, configuration string) error {
 	return a.service.change(ctx, func(h cAgent, k *call) C.int {
-		return C.spilo_agent_reload_text(h, k.text(configuration), k.limit, k.error)
+		return C.spilo_agent_reload_text(h, k.text(configuration), k.limit(toChange), k.error)
 	})
 }
 
@@ -187,7 +187,7 @@ func (a *Agent) ReloadText(ctx context.Context, configuration string) error {
 // tags. The tags survive a reload, but no restart: set them again before Start.
 func (a *Agent) SetTags(ctx context.Context, tags map[string]any) error {
 	return a.service.change(ctx, func(h cAgent, k *call) C.int {
-		return C.spilo_agent_set_tags(h, k.json(tags), k.limit, k.error)
+		return C.spilo_agent_set_tags(h, k.json(tags), k.limit(toChange), k.error)
 	})
 }
 
@@ -195,7 +195,7 @@ func (a *Agent) SetTags(ctx context.Context, tags map[string]any) error {
 // ctx ends during the call, the stop goes on.
 func (a *Agent) Stop(ctx context.Context) error {
 	return a.service.change(ctx, func(h cAgent, k *call) C.int {
-		return C.spilo_agent_stop(h, k.limit, k.error)
+		return C.spilo_agent_stop(h, k.limit(forever), k.error)
 	})
 }
 
@@ -204,7 +204,7 @@ func (a *Agent) Stop(ctx context.Context) error {
 // failure the agent still runs.
 func (a *Agent) Detach(ctx context.Context) error {
 	return a.service.call(ctx, func(h cAgent, k *call) C.int {
-		return C.spilo_agent_detach(h, k.limit, k.error)
+		return C.spilo_agent_detach(h, k.limit(toChange), k.error)
 	})
 }
 

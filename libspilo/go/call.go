@@ -20,9 +20,17 @@ import (
 // After a deadline, the library has this time to name the cause, such as a silent server.
 const grace = 250 * time.Millisecond
 
+// The limits of calls whose context has no deadline. The library tries a store again and again, so
+// without a limit even a wrong address would never give an error.
+const (
+	toRead   = 10 * time.Second
+	toChange = 30 * time.Second
+	forever  = time.Duration(math.MaxInt64)
+)
+
 // A call holds the arguments of one C function, and frees them afterwards.
 type call struct {
-	limit  C.int64_t
+	ctx    context.Context
 	error  **C.char
 	cancel func()
 	ending []func()
@@ -53,6 +61,13 @@ func invoke(function func(*call) C.int) (err error) {
 }
 
 func (k *call) atEnd(end func()) { k.ending = append(k.ending, end) }
+
+func (k *call) limit(byDefault time.Duration) C.int64_t {
+	if deadline, ok := k.ctx.Deadline(); ok {
+		return milliseconds(time.Until(deadline)) + 1
+	}
+	return milliseconds(byDefault)
+}
 
 func (k *call) text(text string) *C.char {
 	// C would cut the text there. The message leaves the text out, because it can be a password.
@@ -168,10 +183,7 @@ func (h *handle[P]) call(ctx context.Context, function func(P, *call) C.int) err
 	defer whenEnded(ctx, cancel)()
 
 	return endedBy(ctx, invoke(func(k *call) C.int {
-		k.limit, k.cancel = math.MaxInt64, cancel
-		if deadline, ok := ctx.Deadline(); ok {
-			k.limit = milliseconds(time.Until(deadline)) + 1
-		}
+		k.ctx, k.cancel = ctx, cancel
 		return function(clone, k)
 	}))
 }

@@ -121,7 +121,7 @@ func (c *Client) Cluster() (name string) {
 func (c *Client) Clusters(ctx context.Context) ([]string, error) {
 	var found *C.spilo_names
 	err := c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_clusters(h, k.limit, &found, k.error)
+		return C.spilo_client_clusters(h, k.limit(toRead), &found, k.error)
 	})
 	if err != nil {
 		return nil, err

@@ -90,7 +90,7 @@ func (e *Election) Start() error {
 func (e *Election) WaitForLock(ctx context.Context) (uint64, error) {
 	var token C.uint64_t
 	err := e.service.call(ctx, func(h cElection, k *call) C.int {
-		return C.spilo_election_wait_for_lock(h, k.limit, &token, k.error)
+		return C.spilo_election_wait_for_lock(h, k.limit(forever), &token, k.error)
 	})
 	return uint64(token), err
 }
@@ -111,7 +111,7 @@ func (e *Election) TimeLeft() time.Duration {
 // Leader asks the store for the name of the holder. Empty: the lock is free. It needs no Start.
 func (e *Election) Leader(ctx context.Context) (leader string, err error) {
 	err = e.service.call(ctx, func(h cElection, k *call) C.int {
-		return C.spilo_election_leader(h, k.limit, k.textInto(&leader), k.error)
+		return C.spilo_election_leader(h, k.limit(toRead), k.textInto(&leader), k.error)
 	})
 	return leader, err
 }
@@ -119,14 +119,14 @@ func (e *Election) Leader(ctx context.Context) (leader string, err error) {
 // Resign gives the lock up, and leaves it to the others for one TTL.
 func (e *Election) Resign(ctx context.Context) error {
 	return e.service.change(ctx, func(h cElection, k *call) C.int {
-		return C.spilo_election_resign(h, k.limit, k.error)
+		return C.spilo_election_resign(h, k.limit(toRead), k.error)
 	})
 }
 
 // Stop gives the lock up and leaves the election for good.
 func (e *Election) Stop(ctx context.Context) error {
 	return e.service.change(ctx, func(h cElection, k *call) C.int {
-		return C.spilo_election_stop(h, k.limit, k.error)
+		return C.spilo_election_stop(h, k.limit(toRead), k.error)
 	})
 }
 

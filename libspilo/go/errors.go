@@ -20,7 +20,7 @@ const (
 	ErrSessionLost     Code = C.SPILO_SESSION_LOST     // The lease has expired, and the lock with it.
 	ErrUnavailable     Code = C.SPILO_UNAVAILABLE      // A server could not be reached.
 	ErrAmbiguous       Code = C.SPILO_AMBIGUOUS        // A change was sent, and may still be made.
-	ErrTimedOut        Code = C.SPILO_TIMED_OUT        // The deadline has passed.
+	ErrTimedOut        Code = C.SPILO_TIMED_OUT        // The time limit has passed.
 	ErrCancelled       Code = C.SPILO_CANCELLED        // The context or the object has ended.
 	ErrDenied          Code = C.SPILO_DENIED           // Authentication or authorisation has failed.
 	ErrProtocol        Code = C.SPILO_PROTOCOL         // A server's answer cannot be understood.

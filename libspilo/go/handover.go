@@ -27,7 +27,7 @@ type Risks struct {
 func (c *Client) Risks(ctx context.Context, candidate string) (risks Risks, err error) {
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
 		commits, slots := k.textInto(&risks.Commits), k.linesInto(&risks.Slots)
-		return C.spilo_client_risks(h, k.text(candidate), k.limit, commits, slots, k.error)
+		return C.spilo_client_risks(h, k.text(candidate), k.limit(toRead), commits, slots, k.error)
 	})
 	return risks, err
 }
@@ -48,7 +48,7 @@ func (c *Client) Switchover(
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
 		options := k.options("no_terminate", switchOption(o.NoTerminate), "site", o.Site)
 		return C.spilo_client_switchover_with(h, k.optional(o.Leader), k.optional(candidate),
-			options, onPhase, k.phases(o.OnPhase), k.limit, k.textInto(&leader), k.error)
+			options, onPhase, k.phases(o.OnPhase), k.limit(toChange), k.textInto(&leader), k.error)
 	})
 	return leader, err
 }
@@ -63,8 +63,9 @@ type FailoverOptions struct {
 // Failover makes candidate the leader, even if the cluster has none, and waits for its promotion.
 func (c *Client) Failover(ctx context.Context, candidate string, o FailoverOptions) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_failover(h, k.optional(o.Leader), k.text(candidate),
-			flag(C.SPILO_ACCEPT_LOSS, o.AcceptLoss), onPhase, k.phases(o.OnPhase), k.limit, k.error)
+		flags := flag(C.SPILO_ACCEPT_LOSS, o.AcceptLoss)
+		return C.spilo_client_failover(h, k.optional(o.Leader), k.text(candidate), flags,
+			onPhase, k.phases(o.OnPhase), k.limit(toChange), k.error)
 	})
 }
 
@@ -79,14 +80,14 @@ func (c *Client) ScheduleSwitchover(
 ) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
 		return C.spilo_client_schedule_switchover(h, C.int64_t(at.UnixMilli()),
-			k.optional(o.Leader), k.optional(candidate), k.limit, k.error)
+			k.optional(o.Leader), k.optional(candidate), k.limit(toChange), k.error)
 	})
 }
 
 // FlushSwitchover withdraws the scheduled or pending change of the leader, if there is one.
 func (c *Client) FlushSwitchover(ctx context.Context) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_flush_switchover(h, k.limit, k.error)
+		return C.spilo_client_flush_switchover(h, k.limit(toChange), k.error)
 	})
 }
 
@@ -112,7 +113,7 @@ func (c *Client) DemoteCluster(ctx context.Context, s StandbySource, o LossOptio
 		source := k.options("host", s.Host, "port", s.Port, "restore_command", s.RestoreCommand,
 			"primary_slot_name", s.PrimarySlotName, "discard", s.Discard)
 		return C.spilo_client_demote_cluster(h, source, flag(C.SPILO_ACCEPT_LOSS, o.AcceptLoss),
-			onPhase, k.phases(o.OnPhase), k.limit, k.error)
+			onPhase, k.phases(o.OnPhase), k.limit(2*time.Minute), k.error)
 	})
 }
 
@@ -121,6 +122,6 @@ func (c *Client) DemoteCluster(ctx context.Context, s StandbySource, o LossOptio
 func (c *Client) PromoteCluster(ctx context.Context, o LossOptions) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
 		return C.spilo_client_promote_cluster(h, flag(C.SPILO_ACCEPT_LOSS, o.AcceptLoss),
-			onPhase, k.phases(o.OnPhase), k.limit, k.error)
+			onPhase, k.phases(o.OnPhase), k.limit(2*time.Minute), k.error)
 	})
 }

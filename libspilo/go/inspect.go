@@ -22,7 +22,7 @@ type TimelineSwitch struct {
 func (c *Client) History(ctx context.Context) ([]TimelineSwitch, error) {
 	var found *C.spilo_history
 	err := c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_history(h, k.limit, &found, k.error)
+		return C.spilo_client_history(h, k.limit(toRead), &found, k.error)
 	})
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ type Explanation struct {
 func (c *Client) Why(ctx context.Context) (Explanation, error) {
 	var found *C.spilo_explanation
 	err := c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_why(h, k.limit, &found, k.error)
+		return C.spilo_client_why(h, k.limit(toRead), &found, k.error)
 	})
 	if err != nil {
 		return Explanation{}, err
@@ -97,7 +97,7 @@ type MemberVersion struct {
 func (c *Client) Versions(ctx context.Context) ([]MemberVersion, error) {
 	var found *C.spilo_versions
 	err := c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_versions(h, k.limit, &found, k.error)
+		return C.spilo_client_versions(h, k.limit(toRead), &found, k.error)
 	})
 	if err != nil {
 		return nil, err
@@ -136,7 +136,7 @@ func (c *Client) Events(ctx context.Context) (events []ClusterEvent, err error) 
 		TimeMS int64 `json:"time_ms"`
 	}
 	err = c.readJSON(ctx, &found, func(h cClient, k *call, out **C.char) C.int {
-		return C.spilo_client_events(h, k.limit, out, k.error)
+		return C.spilo_client_events(h, k.limit(toRead), out, k.error)
 	})
 	for _, row := range found {
 		row.Time = time.UnixMilli(row.TimeMS)
@@ -172,7 +172,7 @@ type Sessions struct {
 // Sessions asks the members for their sessions.
 func (c *Client) Sessions(ctx context.Context) (sessions Sessions, err error) {
 	err = c.readJSON(ctx, &sessions, func(h cClient, k *call, out **C.char) C.int {
-		return C.spilo_client_sessions(h, k.limit, out, k.error)
+		return C.spilo_client_sessions(h, k.limit(toChange), out, k.error)
 	})
 	return sessions, err
 }
@@ -199,7 +199,7 @@ type Finding struct {
 // Doctor checks whether the cluster is fit for production, and changes nothing.
 func (c *Client) Doctor(ctx context.Context) (findings []Finding, err error) {
 	err = c.readJSON(ctx, &findings, func(h cClient, k *call, out **C.char) C.int {
-		return C.spilo_client_doctor(h, k.limit, out, k.error)
+		return C.spilo_client_doctor(h, k.limit(toChange), out, k.error)
 	})
 	return findings, err
 }

@@ -42,7 +42,7 @@ func (o RestartOptions) pairs() []string {
 func (c *Client) Restart(ctx context.Context, member string, o RestartOptions) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
 		return C.spilo_client_restart_with(h, k.text(member), k.options(o.pairs()...),
-			onPhase, k.phases(o.OnPhase), k.limit, k.error)
+			onPhase, k.phases(o.OnPhase), k.limit(5*time.Minute), k.error)
 	})
 }
 
@@ -52,14 +52,14 @@ func (c *Client) ScheduleRestart(
 ) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
 		return C.spilo_client_schedule_restart(h, C.int64_t(at.UnixMilli()), k.text(member),
-			k.options(o.pairs()...), k.limit, k.error)
+			k.options(o.pairs()...), k.limit(toChange), k.error)
 	})
 }
 
 // FlushRestart withdraws the scheduled restart of a member, if there is one.
 func (c *Client) FlushRestart(ctx context.Context, member string) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_flush_restart(h, k.text(member), k.limit, k.error)
+		return C.spilo_client_flush_restart(h, k.text(member), k.limit(toChange), k.error)
 	})
 }
 
@@ -100,7 +100,7 @@ func (c *Client) roll(
 	pairs = append(pairs, "if_pending", switchOption(o.IfPending), "if_older_than", o.IfOlderThan)
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
 		return C.spilo_client_rolling_restart(h, k.options(o.Work.pairs(pairs...)...),
-			onPhase, k.phases(o.OnPhase), k.limit, k.linesInto(&restarted), k.error)
+			onPhase, k.phases(o.OnPhase), k.limit(time.Hour), k.linesInto(&restarted), k.error)
 	})
 	return restarted, err
 }
@@ -108,7 +108,7 @@ func (c *Client) roll(
 // Reload makes a member read its configuration file again.
 func (c *Client) Reload(ctx context.Context, member string) error {
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_reload(h, k.text(member), k.limit, k.error)
+		return C.spilo_client_reload(h, k.text(member), k.limit(toChange), k.error)
 	})
 }
 
@@ -124,7 +124,7 @@ func (c *Client) Reinit(ctx context.Context, member string, o ReinitOptions) err
 	flags := flag(C.SPILO_REINIT_FORCE, o.Force) | flag(C.SPILO_REINIT_FROM_LEADER, o.FromLeader)
 	return c.handle.call(ctx, func(h cClient, k *call) C.int {
 		return C.spilo_client_reinit(h, k.text(member), flags,
-			onPhase, k.phases(o.OnPhase), k.limit, k.error)
+			onPhase, k.phases(o.OnPhase), k.limit(24*time.Hour), k.error)
 	})
 }
 
@@ -132,7 +132,7 @@ func (c *Client) Reinit(ctx context.Context, member string, o ReinitOptions) err
 func (c *Client) RemoveMember(ctx context.Context, member string) (warnings []string, err error) {
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
 		out := k.linesInto(&warnings)
-		return C.spilo_client_remove_member(h, k.text(member), k.limit, out, k.error)
+		return C.spilo_client_remove_member(h, k.text(member), k.limit(toChange), out, k.error)
 	})
 	return warnings, err
 }

@@ -73,7 +73,7 @@ func (s State) Member(name string) *Member {
 func (c *Client) State(ctx context.Context) (State, error) {
 	var found *C.spilo_state
 	err := c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_state(h, k.limit, &found, k.error)
+		return C.spilo_client_state(h, k.limit(toRead), &found, k.error)
 	})
 	if err != nil {
 		return State{}, err

@@ -15,7 +15,8 @@ import (
 
 // arguments makes valid arguments for a method of Client, after its context.
 func arguments(method reflect.Type) (values []reflect.Value) {
-	known := []any{"n1", []string{"n1"}, 18, time.Now().Add(time.Hour), map[string]any{"ttl": 30}}
+	known := []any{"n1", []string{"n1"}, 18, time.Now().Add(time.Hour), map[string]any{"ttl": 30},
+		spilo.StandbySource{RestoreCommand: "false"}}
 	for i := 1; i < method.NumIn(); i++ {
 		value := reflect.Zero(method.In(i))
 		for _, one := range known {
@@ -48,7 +49,11 @@ func TestAContextEndsEachCallOfAClient(t *testing.T) {
 				err, _ := out[len(out)-1].Interface().(error)
 				result <- err
 			}()
-			next(t, asked)
+			select {
+			case <-asked:
+			case err := <-result:
+				t.Fatal("the call has not asked the store:", err)
+			}
 			runtime.GC() // the call must survive the finalizer of its client
 			cancel()
 			err := next(t, result)
@@ -100,12 +105,13 @@ func TestBadInputIsRefusedBeforeTheStoreIsAsked(t *testing.T) {
 }
 
 func TestAccessReachesTheLibraryAndHidesItsPassword(t *testing.T) {
+	t.Parallel()
 	url, _ := silentStore(t)
 	o := spilo.ClientOptions{Store: spilo.Access{User: "u", Password: "seKret", CAFile: "/none/ca"}}
 	equal(t, strings.Contains(fmt.Sprintf("%v %+v %#v", o, o, o), "seKret"), false)
 	client, err := spilo.ClientFromURL(url, "demo", o)
 	if err == nil {
-		_, err = client.State(patient(t))
+		_, err = client.State(context.Background()) // ends at the default limit
 	}
 	equal(t, strings.Contains(err.Error(), "/none/ca"), true)
 }
@@ -117,6 +123,7 @@ func TestOnlyAKnownCodeProvesThatNothingHasChanged(t *testing.T) {
 }
 
 func TestAWatchReportsASilentStoreAndEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	url, _ := silentStore(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	changes := must(must(spilo.ClientFromURL(url, "demo", spilo.ClientOptions{})).Watch(ctx))

@@ -29,7 +29,7 @@ need "the tests are built" env -C "$here" go test -c -o "$WORK/tests"
 # Go 1.21 has moved the strict check of pointers into the build.
 if [[ $(go version) =~ go1\.(19|20) ]]; then export GODEBUG=cgocheck=2; fi
 node_start n1
-check "the package works without a cluster" env -C "$here" -u WORK "$WORK/tests"
+check "the package works alone" env -C "$here" -u WORK "$WORK/tests" -test.timeout 10m
 need "n1 leads" soon leader_is n1
 cd "$WORK" || exit
 need "a client and an agent work" as_user env WORK="$WORK" ./tests -test.run '^TestCluster$'

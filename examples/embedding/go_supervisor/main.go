@@ -8,6 +8,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -52,7 +53,11 @@ func run(file, user string) error {
 	for {
 		select {
 		case <-hangups:
-			if err := agent.Detach(context.Background()); err != nil {
+			err := agent.Detach(context.Background())
+			if errors.Is(err, spilo.ErrAmbiguous) { // the detach goes on
+				err = agent.Wait(context.Background())
+			}
+			if err != nil {
 				log.Printf("[ERROR] the supervisor was not replaced: %v", err)
 				continue
 			}
