@@ -1,6 +1,6 @@
 # The libraries for SPILO_ELECTION_ONLY. They have the names of the complete libraries, but only the files that LeaderElection and the stores
 # need. A new file belongs here only if one of these files uses it: the tests packaging_election_only* then fail to link.
-spilo_component(core FOLDERS core FILES model/spelling.cpp model/written_values.cpp PUBLIC Boost::headers fmt::fmt PRIVATE Boost::json)
+spilo_component(core FOLDERS core FILES model/spelling.cpp model/wall_time.cpp model/written_values.cpp PUBLIC Boost::headers fmt::fmt PRIVATE Boost::json)
 spilo_component(runtime
   FILES os/file_system.cpp os/forks.cpp ports/clock.cpp ports/dcs.cpp runtime/call_set.cpp runtime/cancellation.cpp runtime/election.cpp
         runtime/lease_keeper.cpp runtime/pause.cpp runtime/signal.cpp runtime/system_clock.cpp runtime/with_deadline.cpp
@@ -11,7 +11,7 @@ spilo_component(config
         config/store_registry.cpp config/store_settings.cpp config/store_url.cpp
   PUBLIC spilo_runtime PRIVATE ${CMAKE_DL_LIBS})
 spilo_component(net
-  FILES model/wall_time.cpp net/certificate.cpp net/connection.cpp net/http_client.cpp net/http_values.cpp net/server_choice.cpp
+  FILES net/certificate.cpp net/connection.cpp net/http_client.cpp net/http_values.cpp net/server_choice.cpp
   PUBLIC spilo_runtime PRIVATE OpenSSL::SSL OpenSSL::Crypto Boost::url)
 # Kubernetes reads a kubeconfig, and the keys of members.
 spilo_component(for_kubernetes

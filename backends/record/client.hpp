@@ -12,6 +12,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <random>
 #include <set>
 #include <string>
@@ -19,6 +20,7 @@
 #include <vector>
 
 #include "expiry.hpp"
+#include "model/codec.hpp"
 #include "net/server_choice.hpp"
 #include "passive_view.hpp"
 #include "spilo/ports/dcs.hpp"
@@ -59,6 +61,23 @@ inline dcs::Committed committed(const dcs::Transaction& transaction, const State
   for (const auto& change : transaction.changes())
     if (const auto* key = written.find(change.key)) versions.emplace_back(change.key, key->version);
   return dcs::Committed(std::move(versions));
+}
+
+// A beat is a number that never repeats, and the writer's time. Patroni's has a name and the time.
+inline std::string beat_at(std::uint64_t revision, WallTime now) {
+  return fmt::format("{} {}", revision, codec::dump_wall_time(now));
+}
+
+// True if the record has sessions, and the beats of all of them are older than two of their ttls.
+inline bool looks_abandoned(const State& state, WallTime now) {
+  const auto is_old = [now](const auto& one) {
+    const auto& beat = one.second.beat;
+    const auto blank = beat.rfind(' ');
+    if (blank == std::string::npos) return false;
+    const auto time = codec::parse_wall_time(std::string_view(beat).substr(blank + 1));
+    return time && now - *time > 2 * std::chrono::ceil<WallTime::duration>(one.second.ttl);
+  };
+  return !state.sessions.empty() && std::ranges::all_of(state.sessions, is_old);
 }
 
 // `Copy` is the record as one answer of the store shows it. It has:
@@ -103,6 +122,9 @@ struct Client {
   void accept(const Known& copy, TimePoint asked, bool is_newest);
   // The state that a read shows if it stores nothing.
   State unstored_state(const Copy& copy) const;
+  // fetch() for a passive read. Only running clients end expired sessions, and a tool does not run
+  // for a ttl. So the first call finds out whether all clients are gone.
+  Async<Known> fetch_passively(TimePoint deadline);
 
   // Stores the state as `edit` changes it, after changes of other programs and expired sessions.
   // The first attempt uses `base` if there is one. An error of `edit`, or a result without a write,
@@ -133,6 +155,9 @@ struct Client {
 
   Known known;  // the newest copy; null before the first answer
   Expiry expiry;
+  // Passive reads show these sessions as ended. That rests on wall clocks, so no write stores it.
+  // No value: not examined yet.
+  std::optional<decltype(State::sessions)> abandoned;
   std::function<void()> on_news;  // called when `known` or the lease has changed
 
   struct OwnSession {
@@ -177,10 +202,38 @@ State Client<Copy>::unstored_state(const Copy& copy) const {
   auto draft = draft_of(copy);
   take_over(copy, draft);
   if (is_passive) {
+    if (abandoned && *abandoned == draft.sessions)
+      for (const auto& one : *abandoned) draft.end_session(one.first);
     expiry.end_expired(draft, {}, clock.now());
     use_provisional_versions(copy.state, draft);
   }
   return draft;
+}
+
+template <class Copy>
+Async<std::shared_ptr<const Copy>> Client<Copy>::fetch_passively(TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  auto copy = co_await fetch(Purpose::other, deadline);
+  if (!copy || abandoned) co_return copy;
+
+  const auto first = unstored_state(**copy);
+  if (!looks_abandoned(first, clock.wall_now())) {
+    abandoned.emplace();
+    co_return copy;
+  }
+
+  // This machine's clock may be ahead. A running client renews its session within half of its ttl.
+  auto patience = (deadline - clock.now()) * 3 / 4;
+  for (const auto& one : first.sessions) patience = std::min(patience, one.second.ttl * 11 / 20);
+  for (const auto until = clock.now() + patience; clock.now() < until;) {
+    const bool slept = co_await sleep_until(clock, std::min(until, clock.now() + 500ms));
+    if (!slept) co_return failure(errc::cancelled, "waiting for a renewal");
+    copy = co_await fetch(Purpose::other, deadline);
+    if (!copy) co_return copy;
+    if (unstored_state(**copy).sessions != first.sessions) break;
+  }
+  abandoned = first.sessions;  // it applies only while no session has changed
+  co_return copy;
 }
 
 template <class Copy>
@@ -318,7 +371,7 @@ Async<dcs::Lease> Client<Copy>::renew(Duration ttl, TimePoint deadline) {
     if (!is_ours() || (session.opened && !draft.sessions.contains(name))) return no_session();
     sent = clock.now();
     session.promised = std::max(session.promised, sent + ttl);
-    draft.sessions[name] = {std::to_string(draft.revision), session.promised - sent};
+    draft.sessions[name] = {beat_at(draft.revision, clock.wall_now()), session.promised - sent};
     return {};
   };
   // A client that gets no answers must not keep its session alive. So without a lease it reads first.

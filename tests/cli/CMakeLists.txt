@@ -5,7 +5,8 @@ if(SPILO_BUILD_PROGRAMS)
   # Runs the real spiloctl on a store file, and on REST interfaces whose answers the test defines.
   file(GLOB runs CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_run.cpp)
   spilo_test(cli_runs SOURCES ${runs} LIBS spilo_client spilo_etcd spilo_sqlite LABELS rest integration TIMEOUT 900 COST 150)
-  target_compile_definitions(cli_runs PRIVATE SPILOCTL_PROGRAM="$<TARGET_FILE:spiloctl>")
+  target_compile_definitions(cli_runs PRIVATE SPILOCTL_PROGRAM="$<TARGET_FILE:spiloctl>"
+                             SPILO_ERRORS_PAGE="${PROJECT_SOURCE_DIR}/libspilo/manual/reference/errors.md")
   add_dependencies(cli_runs spiloctl)
 
   spilo_test(client_stores SOURCES client_stores.cpp LIBS spilo_client spilo_open_store LABELS slow TIMEOUT 600 COST 20)

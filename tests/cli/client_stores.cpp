@@ -114,7 +114,7 @@ void schedule_and_flush(const Client& client) {
   const auto at = std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now() + 1h);
   CHECK(fails(client.schedule_restart(at - 2h, "n2"), Code::invalid_argument, "past"));
   value(client.schedule_restart(at, "n2"));
-  CHECK(fails(client.schedule_restart(at, "n2"), Code::conflict, "already"));
+  CHECK(fails(client.schedule_restart(at, "n2"), Code::conflict, Reason::already_scheduled));
   value(client.schedule_switchover(at));
   await_state(client, [&](const auto& state) {
     return state.scheduled_switchover && state.members.back().scheduled_restart == at;
@@ -136,7 +136,8 @@ void ask_the_members(const Client& client) {
   CHECK(value(client.history()).back().new_leader == "n1");
   CHECK(std::ranges::count(value(client.doctor()), "wal-archive", &Client::Finding::code) == 2);
   value(client.reload("n2"));
-  CHECK(fails(client.restart("n2", {.if_older_than = "12.1"}), Code::conflict, "conditions"));
+  CHECK(fails(
+      client.restart("n2", {.if_older_than = "12.1"}), Code::conflict, Reason::condition_unmet));
 }
 
 void roll_there_and_back(const Client& client) {
@@ -157,7 +158,7 @@ void roll_there_and_back(const Client& client) {
 void copy_demote_and_promote(const Client& client) {
   std::string phases;
   const auto on_phase = [&](const HandoverPhase& phase) { phases += phase.name + "; "; };
-  CHECK(fails(client.reinit("n1"), Code::conflict, "leader"));
+  CHECK(fails(client.reinit("n1"), Code::conflict, Reason::member_leads));
   value(client.reinit("n2", {.on_phase = on_phase, .limit = 180s}));
   CHECK(phases.starts_with("requested; "));
   await_streaming(client);

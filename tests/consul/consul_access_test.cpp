@@ -2,6 +2,7 @@
 #include <doctest/doctest.h>
 
 #include "consul/consul_world.hpp"
+#include "core/reason.hpp"
 #include "support/certificates.hpp"
 
 using namespace spilo;
@@ -219,6 +220,8 @@ TEST_CASE("TLS with client certificates" * no_consul) {
   CHECK_MESSAGE(no_certificate.error().is(errc::denied), no_certificate.error().text());
   const auto untrusted = w.read(store("other-ca", "client", https), 2s);
   CHECK_MESSAGE(untrusted.error().is(errc::unavailable), untrusted.error().text());
+  CHECK((reason_of_store(untrusted.error()) == Reason::store_tls));
+  CHECK((reason_of_store(no_certificate.error()) == Reason::store_denied));
   CHECK(untrusted.error().detail().find("certificate verify failed") != std::string::npos);
   const auto wrong_host = w.put(store("ca", "client", elsewhere_https), "config", "x", 2s);
   CHECK_MESSAGE(wrong_host.error().is(errc::unavailable), wrong_host.error().text());

@@ -10,6 +10,7 @@
 #include <optional>
 
 #include "core/base64.hpp"
+#include "core/reason.hpp"
 #include "etcd/etcd_world.hpp"
 #include "etcd/fake_etcd.hpp"
 #include "support/certificates.hpp"
@@ -466,6 +467,8 @@ TEST_CASE("TLS with client certificates" * no_etcd) {
   CHECK_MESSAGE(no_certificate.error().is(errc::denied), no_certificate.error().text());
   const auto untrusted = w.read(store("other-ca", "client", *etcd), 2500ms);
   CHECK_MESSAGE(untrusted.error().is(errc::unavailable), untrusted.error().text());
+  CHECK((reason_of_store(untrusted.error()) == Reason::store_tls));
+  CHECK((reason_of_store(no_certificate.error()) == Reason::store_denied));
   CHECK(untrusted.error().detail().find("certificate verify failed") != std::string::npos);
   CHECK_MESSAGE(untrusted.error().detail().find("unable to get local issuer certificate") !=
                     std::string::npos,

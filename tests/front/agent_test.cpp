@@ -237,6 +237,9 @@ TEST_CASE_FIXTURE(Members, "agent: its tags override the file's, and survive a r
   auto n1 = must(Agent::open(path));
   CHECK(fails(n1.set_tags("nosync", generous), Code::invalid_argument, "JSON object"));
   CHECK(fails(n1.set_tags("[]", generous), Code::invalid_argument, "JSON object"));
+  for (const auto* tags :
+       {R"({"nofailovr": true})", R"({"nosync": "maybe"})", R"({"sync_priority": "high"})"})
+    CHECK(fails(n1.set_tags(tags, generous), Code::invalid_argument, Reason::invalid_config));
   must(n1.set_tags(R"({"zone": "b"})", generous));
   must(n1.start(generous));
   must(n1.wait_for(Agent::Role::primary, generous));

@@ -26,6 +26,7 @@ static void require(int holds, int line) {
 static void require_result(int code, int wanted, const char* text, int line) {
   require(code == wanted, line);
   require(text ? error && *error && strstr(error, text) : !error, line);
+  require((*spilo_error_reason(error) != 0) == (code != SPILO_OK), line);
   spilo_free(error);
   error = NULL;
 }

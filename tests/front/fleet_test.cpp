@@ -10,6 +10,7 @@
 
 using namespace spilo;
 using namespace spilo::test;
+using namespace std::chrono_literals;
 
 namespace {
 
@@ -53,6 +54,17 @@ void follow_fleet(Server& server, const std::string& scheme) {
     server.restart();
     require_reports(fleet, watch, 99);
     CHECK(wait_until([&] { return stuck.count("outage") == 20; }, generous));
+    CHECK(fails(dead.client(0).state(1s), Code::unavailable, Reason::store_unavailable));
+
+    // A silent store shows within 3.2 s, by the shortest ttl of the group.
+    fleet.put(99, "config", R"({"ttl":4,"loop_wait":1,"retry_timeout":1})");
+    fleet.set_leader(99, "n3");
+    REQUIRE(comes_to_show(watch, 99, "n3"));
+    server.process().freeze();
+    CHECK(wait_until([&] { return watch.shows(99, "outage"); }, 13s));
+    CHECK(fails(fleet.client(0).state(1s), Code::unavailable, Reason::store_unavailable));
+    server.process().signal(SIGCONT);
+    CHECK(comes_to_show(watch, 99, "n3"));
   }
   CHECK(own_descriptors() == descriptors);
 }
@@ -66,6 +78,9 @@ void check_rights(const Fleet& fleet, const Access& all, const Access& limited) 
   CHECK(
       wait_until([&] { return guest.count("denied") == 58 && guest.count("n1") == 2; }, generous));
   require_reports(fleet, guest, 2);
+
+  for (const auto& access : {limited, Access{limited.user, "wrong"}, Access()})
+    CHECK(fails(fleet.client(0, access).state(generous), Code::denied, Reason::store_denied));
 }
 
 }  // namespace

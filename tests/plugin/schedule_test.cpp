@@ -349,4 +349,52 @@ TEST_CASE("a record that is deleted or restored is no free lock, and the token s
   }
 }
 
+TEST_CASE("a tool sees that all clients of a record are gone, but not because its clock is ahead") {
+  SimWorld world(1);
+  SimServer server(world);
+  const auto node = world.add_node("n1");
+  const auto desk = world.add_node("desk");
+  const auto run = [&]<class T>(NodeId at, Async<T> operation) {
+    std::optional<Result<T>> out;
+    boost::asio::co_spawn(world.executor(at),
+                          std::move(operation),
+                          [&](std::exception_ptr, Result<T> result) { out = std::move(result); });
+    REQUIRE(world.run_until([&] { return out.has_value(); }, 1min));
+    return out->value();
+  };
+  const auto shows_leader = [&] {
+    RecordStore tool(world.executor(desk),
+                     world.clock(desk),
+                     std::make_unique<SimRecord>(server, desk, "demo"),
+                     StoreOptions{"sim", 1, true, Logger()});
+    const auto deadline = world.clock(desk).now() + 10s;
+    return run(desk, tool.read(dcs::Freshness::linearizable, deadline)).find("leader") != nullptr;
+  };
+
+  const auto holder = simulated_store(server, node, "demo");
+  const auto ignore = [](const auto&) {};
+  LeaseKeeper keeper(
+      world.executor(node), *holder, world.clock(node), 10s, {ignore, ignore, ignore});
+  boost::asio::co_spawn(world.executor(node), keeper.run(), ignore);
+  world.run_for(1s);
+  dcs::Transaction take;
+  take.put("leader", "n1", dcs::Binding::session);
+  run(node, holder->commit(take, world.clock(node).now() + 1s));
+
+  const auto before = world.now();
+  CHECK(shows_leader());
+  CHECK(world.now() < before + 100ms);
+  world.clock(desk).step_wall(1h);
+  for (int i = 0; i < 3; ++i) CHECK(shows_leader());
+  world.clock(desk).step_wall(-1h);
+
+  world.crash(node);
+  CHECK(shows_leader());
+  world.run_for(21s);
+  const auto writes = server.writes;
+  CHECK_FALSE(shows_leader());
+  CHECK(server.writes == writes);
+  world.crash(desk);
+}
+
 }  // namespace spilo::plugin

@@ -86,6 +86,13 @@ class ErrorTest(Case):
         self.assertIsInstance(caught.exception, spilo.TimedOutError)
         self.assertFalse(spilo.may_have_changed(caught.exception))
 
+    def test_an_error_has_its_reason(self) -> None:
+        with spilo.Client.from_url(self.sqlite + ".none", "demo") as client:
+            with self.assertRaises(spilo.NotFoundError) as caught:
+                client.state()
+        self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).reason, "no_cluster")
+        self.assertEqual(spilo.CancelledError("closed").reason, "cancelled")
+
     def test_an_error_crosses_processes(self) -> None:
         error = pickle.loads(pickle.dumps(spilo.AmbiguousError("why")))
         self.assertEqual((str(error), error.may_have_changed), ("why", True))

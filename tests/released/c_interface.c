@@ -45,6 +45,7 @@ int spilo_client_finalize_upgrade(spilo_client*, int64_t, char**);
 int spilo_client_rolling_restart(
     spilo_client*, const char* const*, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_doctor(spilo_client*, int64_t, char**, char**);
+const char* spilo_error_reason(const char*);
 int spilo_client_with_reason(spilo_client*, const char*, spilo_client**, char**);
 int spilo_client_events(spilo_client*, int64_t, char**, char**);
 int spilo_client_sessions(spilo_client*, int64_t, char**, char**);

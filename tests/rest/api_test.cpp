@@ -549,6 +549,9 @@ TEST_CASE("rest api: the body has only Patroni's fixed text, the reason is a hea
   CHECK(refused.status() == 412);
   CHECK(refused.body() == "switchover is not possible: no good candidates have been found");
   CHECK(refused.header("X-Spilo-Code") == "no_candidate");
+  CHECK(refused.header("X-Spilo-Error") == "candidate_not_ready");
+  CHECK(f.call("POST", "/switchover", R"({"leader":"n9"})").header("X-Spilo-Error") ==
+        "leader_mismatch");
   const std::string reason(refused.header("X-Spilo-Reason"));
   CHECK(reason.starts_with("n2: not reachable, cut off  X-Evil: xxx"));
   CHECK(reason.size() == 499);  // a cut at 500 would split a character

@@ -17,4 +17,17 @@ bool fails(const Expected<T>& result, Code code, const std::string& part = {}) {
   return false;
 }
 
+template <class T>
+bool fails(const Expected<T>& result, Code code, Reason reason) {
+  const Failure& got = result.error();
+  if (!result && got.code == code && got.reason == reason) return true;
+  MESSAGE("code ",
+          static_cast<int>(got.code),
+          ", ",
+          std::string(to_text(got.reason)),
+          ": ",
+          got.message);
+  return false;
+}
+
 }  // namespace spilo::test

@@ -141,7 +141,10 @@ Async<Answer> Servers::call(
           http_.keep_address(servers_[other]);
         co_return answer;
       }
-      last = answer.error();
+      // An attempt that only ran out of time tells less than a failed handshake before it.
+      if (last.symptom() != Symptom::tls_failed ||
+          answer.error().symptom() != Symptom::no_connection)
+        last = answer.error();
       attempts.failed(last);
       if (last.is(errc::cancelled)) co_return last;
       if (last.is(errc::unavailable) || last.is(errc::timed_out) || last.is(errc::ambiguous))

@@ -442,7 +442,7 @@ Async<Answer> Members::call(
     if (one && advice.empty()) return attempts.outcome(last);
     const auto before = one ? std::string() : "; before that: " + first;
     return attempts.outcome(
-        Error(last.code(), fmt::format("{}{}{}", last.detail(), before, advice)));
+        Error(last.code(), fmt::format("{}{}{}", last.detail(), before, advice), last.symptom()));
   };
   auto pauses = backoff();
   bool replaced = false;

@@ -409,6 +409,9 @@ constexpr Meaning meanings[] = {
 }  // namespace
 
 errc meaning(const Refusal& refusal, Kind kind) noexcept {
+  // etcd calls a missing login an invalid argument. In both cases nothing was done.
+  if (refusal.grpc_code == 3 && refusal.text.find("user name is empty") != std::string::npos)
+    return errc::denied;
   for (const auto& row : meanings)
     if (row.grpc_code == refusal.grpc_code)
       return kind == Kind::read ? row.read : kind == Kind::write ? row.write : row.lease;

@@ -34,7 +34,10 @@ Async<dcs::Snapshot> KubernetesStore::Impl::read(TimePoint deadline) {
   // A client that may only read shows the changes of other programs without storing them.
   const bool read_only = options.passive_reads ||
                          (!objects && objects.error().is(errc::denied) && session.name.empty());
-  if (read_only) objects = co_await list(deadline);
+  if (options.passive_reads)
+    objects = co_await fetch_passively(deadline);
+  else if (read_only)
+    objects = co_await list(deadline);
   if (!objects && objects.error().is(errc::ambiguous))
     co_return Error(errc::unavailable, objects.error().detail());
   if (!objects) co_return objects.error();

@@ -123,7 +123,7 @@ Async<RecordStore::Known> RecordStore::store(Known base,
 
 Async<dcs::Snapshot> RecordStore::read(dcs::Freshness, TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
-  auto reading = is_passive ? fetch(Purpose::other, deadline) : settle(deadline);
+  auto reading = is_passive ? fetch_passively(deadline) : settle(deadline);
   const auto copy = co_await std::move(reading);
   if (!copy && copy.error().is(errc::ambiguous))
     co_return Error(errc::unavailable, copy.error().detail());

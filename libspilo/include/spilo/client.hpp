@@ -197,8 +197,8 @@ struct UpgradeResult {
 /// **Failures.** After Code::ambiguous a change may have been made or may still be made, and after
 /// Code::command_failed it has begun: read the state before you try again. After any other code
 /// nothing was changed. Code::conflict means that the state of the cluster does not allow the call.
-/// A store that is away gives Code::unavailable or Code::timed_out, and a store that knows no such
-/// cluster gives Code::not_found.
+/// A store that is away gives Code::unavailable, and a store that knows no such cluster gives
+/// Code::not_found. Failure::reason tells the cause.
 class Client {
  public:
   /// A date and time, such as `std::chrono::system_clock::now() + 1h`.
@@ -447,7 +447,8 @@ class Client {
 
   /// Calls `on_change` with the present state, and then after each change. A change of only `lag`
   /// does not count, and a state that lasts only a moment can be left out. If the store can't be
-  /// read, the callback gets one failure, and the state as soon as the store answers again.
+  /// read, the callback gets one failure, and the state as soon as the store answers again. A store
+  /// that falls silent is reported within 80 % of the cluster's `ttl`: by default within 8 s.
   ///
   /// The calls come one at a time on threads of the library, perhaps before watch() has returned. An
   /// exception from the callback ends the process. The callback runs with the caller's signal mask.

@@ -4,6 +4,8 @@
 #pragma once
 
 #include <chrono>
+#include <cstddef>
+#include <iterator>
 #include <optional>
 #include <string>
 #include <utility>
@@ -30,10 +32,123 @@ enum class Code {
   command_failed,    ///< The work has begun and has failed.
 };
 
+/// The cause of a failure, for programs. manual/reference/errors.md explains each one. The first
+/// twelve are those of Code, and apply if no other one does. A later release can add values.
+enum class Reason {
+  not_found = 1,
+  conflict,
+  session_lost,
+  unavailable,
+  ambiguous,
+  timed_out,
+  cancelled,
+  denied,
+  protocol,
+  invalid_argument,
+  unsupported,
+  command_failed,
+  store_unavailable,
+  store_denied,
+  store_tls,
+  member_unavailable,
+  member_denied,
+  member_tls,
+  member_too_old,
+  no_cluster,
+  no_member,
+  no_leader,
+  no_config,
+  no_upgrade,
+  already_leader,
+  leader_mismatch,
+  no_candidate,
+  candidate_not_ready,
+  other_leader,
+  paused,
+  upgrade_running,
+  upgrade_refused,
+  too_late,
+  busy,
+  data_loss,
+  running_work,
+  login_mismatch,
+  condition_unmet,
+  already_scheduled,
+  already_done,
+  server_stopped,
+  member_leads,
+  member_in_use,
+  degraded,
+  concurrent_change,
+  invalid_config,
+  unconfirmed,
+  lock_held,
+  already_started,
+  no_resources,
+};
+
+/// The name of the enumerator, as in C, Python, Go and the REST interface. Empty for other numbers.
+constexpr const char* to_text(Reason reason) noexcept {
+  constexpr const char* names[] = {"",
+                                   "not_found",
+                                   "conflict",
+                                   "session_lost",
+                                   "unavailable",
+                                   "ambiguous",
+                                   "timed_out",
+                                   "cancelled",
+                                   "denied",
+                                   "protocol",
+                                   "invalid_argument",
+                                   "unsupported",
+                                   "command_failed",
+                                   "store_unavailable",
+                                   "store_denied",
+                                   "store_tls",
+                                   "member_unavailable",
+                                   "member_denied",
+                                   "member_tls",
+                                   "member_too_old",
+                                   "no_cluster",
+                                   "no_member",
+                                   "no_leader",
+                                   "no_config",
+                                   "no_upgrade",
+                                   "already_leader",
+                                   "leader_mismatch",
+                                   "no_candidate",
+                                   "candidate_not_ready",
+                                   "other_leader",
+                                   "paused",
+                                   "upgrade_running",
+                                   "upgrade_refused",
+                                   "too_late",
+                                   "busy",
+                                   "data_loss",
+                                   "running_work",
+                                   "login_mismatch",
+                                   "condition_unmet",
+                                   "already_scheduled",
+                                   "already_done",
+                                   "server_stopped",
+                                   "member_leads",
+                                   "member_in_use",
+                                   "degraded",
+                                   "concurrent_change",
+                                   "invalid_config",
+                                   "unconfirmed",
+                                   "lock_held",
+                                   "already_started",
+                                   "no_resources"};
+  const auto number = static_cast<std::size_t>(reason);
+  return names[number < std::size(names) ? number : 0];
+}
+
 /// Why a call has failed.
 struct Failure {
-  Code code = Code::invalid_argument;  ///< For programs.
+  Code code = Code::invalid_argument;  ///< Tells whether anything may have changed.
   std::string message;                 ///< For people: the cause, and the cure if it is known.
+  Reason reason = static_cast<Reason>(code);  ///< For programs: the cause.
 };
 
 /// A value, or the Failure that prevented it. It refers to no other object.

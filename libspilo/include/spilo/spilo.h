@@ -6,6 +6,7 @@
 /// **Errors.** A function with a parameter `error` returns a #spilo_code. After a failure `*error`
 /// is a sentence (null if the memory is full), and each other output is null or 0. After a success
 /// `*error` is null. Pass null for an output that you do not need, except for a handle or a state.
+/// spilo_error_reason() tells the cause to a program.
 ///
 /// **Pointers.** Each `char**` output gives you a text: free it with spilo_free(). A handle or a
 /// state is yours until you close or free it. The library copies your texts, and never frees or
@@ -56,6 +57,10 @@ enum spilo_code {
 int spilo_version(void);
 /// Frees a text that the library has given to you.
 void spilo_free(char* text);
+/// The reason of a failure, such as "already_leader"; see spilo::Reason. Pass the very `error` that the
+/// library has given to you, not a copy. The result is valid as long as `error`, and empty for null.
+/// Since 0.5.0.
+const char* spilo_error_reason(const char* error);
 
 /// \name Client
 /// @{

@@ -12,47 +12,69 @@ class Error(Exception):
     may_have_changed = False
     """The call may have made its change, or a part of it. Read the state before you try again."""
 
+    reason = "ambiguous"
+    """The cause, for programs, such as "already_leader". manual/reference/errors.md has all."""
+
 
 class NotFoundError(Error):
     """The file, cluster or member does not exist."""
+
+    reason = "not_found"
 
 
 class ConflictError(Error):
     """The state of the cluster does not allow the call."""
 
+    reason = "conflict"
+
 
 class SessionLostError(Error):
     """The lease has expired, and the lock with it."""
 
+    reason = "session_lost"
+
 
 class UnavailableError(Error):
     """A server could not be reached. Try again later."""
+
+    reason = "unavailable"
 
 
 class AmbiguousError(Error):
     """The call has sent a change, and was cancelled or got no answer. The change may still come."""
 
     may_have_changed = True
+    reason = "ambiguous"
 
 
 class TimedOutError(Error, TimeoutError):
     """The timeout has passed."""
 
+    reason = "timed_out"
+
 
 class CancelledError(Error):
     """The object was cancelled, stopped or closed before the call changed anything."""
+
+    reason = "cancelled"
 
 
 class DeniedError(Error):
     """Authentication or authorisation has failed."""
 
+    reason = "denied"
+
 
 class ProtocolError(Error):
     """A server's answer cannot be understood."""
 
+    reason = "protocol"
+
 
 class InvalidArgumentError(Error, ValueError):
     """The call or the configuration is wrong."""
+
+    reason = "invalid_argument"
 
 
 class MissingFileError(NotFoundError, InvalidArgumentError, FileNotFoundError):
@@ -64,11 +86,14 @@ class MissingFileError(NotFoundError, InvalidArgumentError, FileNotFoundError):
 class UnsupportedError(Error):
     """The store cannot do that."""
 
+    reason = "unsupported"
+
 
 class CommandFailedError(Error):
     """The work has begun and has failed."""
 
     may_have_changed = True
+    reason = "command_failed"
 
 
 BY_CODE: dict[int, type[Error]] = {
@@ -87,13 +112,11 @@ BY_CODE: dict[int, type[Error]] = {
 }
 
 
-def error_of(code: int, message: str) -> Error:
-    if code in BY_CODE:
-        return BY_CODE[code](message)
-
-    # A later library can have further codes.
-    error = Error(message)
-    error.may_have_changed = True
+def error_of(code: int, message: str, reason: str = "") -> Error:
+    error = BY_CODE.get(code, Error)(message)
+    error.reason = reason or error.reason
+    if code not in BY_CODE:  # a later library can have further codes
+        error.may_have_changed = True
     return error
 
 

@@ -70,6 +70,7 @@ class Output(Generic[T]):
 
 
 _free = plain("spilo_free", None, c_char_p)
+_reason_of = plain("spilo_error_reason", c_char_p, c_char_p)
 
 
 def take_text(text: c_char_p) -> str:
@@ -125,5 +126,6 @@ class Function(Generic[T]):
         error = c_char_p()
 
         if code := self._function(*inputs, *outputs, byref(error)):
-            raise error_of(code, take_text(error))
+            reason = decode(_reason_of(error))  # before the text is freed
+            raise error_of(code, take_text(error), reason)
         return self._output.take(result)

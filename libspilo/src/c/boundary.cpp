@@ -13,21 +13,30 @@ static_assert(SPILO_NOT_FOUND == static_cast<int>(Code::not_found) &&
               SPILO_COMMAND_FAILED == static_cast<int>(Code::command_failed));
 
 int report_exception(char** error) noexcept {
-  const auto report = [error](Code code, const char* sentence) {
-    if (error != nullptr) *error = ::strdup(sentence);
+  // The reason follows the NUL of the sentence, where spilo_error_reason() finds it.
+  const auto report = [error](const char* sentence,
+                              Code code = Code::ambiguous,
+                              Reason reason = Reason::ambiguous) {
+    const auto first = std::strlen(sentence) + 1;
+    const auto second = std::strlen(to_text(reason)) + 1;
+    if (error != nullptr) *error = static_cast<char*>(std::malloc(first + second));
+    if (error != nullptr && *error != nullptr) {
+      std::memcpy(*error, sentence, first);
+      std::memcpy(*error + first, to_text(reason), second);
+    }
     return static_cast<int>(code);
   };
   // An unexpected exception does not tell how far the work has come.
   try {
     throw;
   } catch (const Failure& failure) {
-    return report(failure.code, failure.message.c_str());
+    return report(failure.message.c_str(), failure.code, failure.reason);
   } catch (const std::bad_alloc&) {
-    return report(Code::ambiguous, "the process has no free memory");
+    return report("the process has no free memory");
   } catch (const std::exception& other) {
-    return report(Code::ambiguous, other.what());
+    return report(other.what());
   } catch (...) {
-    return report(Code::ambiguous, "an unknown exception has ended the call");
+    return report("an unknown exception has ended the call");
   }
 }
 
@@ -49,4 +58,8 @@ int spilo_version() {
 
 void spilo_free(char* text) {
   std::free(text);
+}
+
+const char* spilo_error_reason(const char* error) {
+  return error != nullptr ? error + std::strlen(error) + 1 : "";
 }

@@ -66,6 +66,13 @@ void check_pair(const json::Value& tags,
                              *priority));
 }
 
+// The standard tag that `name` resembles. Empty if there is none.
+std::string_view misspelt_tag(const std::string& name) {
+  const auto meant = closest_name(name, known_tag_names());
+  // "sync" and "upstream" are words of their own.
+  return meant == "no" + name || name == "upstream" ? std::string_view() : meant;
+}
+
 // Checks the tags. The node publishes them to the other nodes as the user wrote them, apart from
 // the corrections below.
 void check_tags(json::Value& tags, const std::string& node, Reporter& report) {
@@ -98,11 +105,10 @@ void check_tags(json::Value& tags, const std::string& node, Reporter& report) {
     report.warning("tags.replicatefrom", "is this node itself: it follows the leader");
     tags.erase(upstream_tag);
   }
-  const auto known = known_tag_names();
   // Users may add tags of their own, so an unknown tag is no error. But a misspelt tag has no
   // effect. So warn if the name resembles a known tag.
   for (const auto& [name, value] : *tags.as_object())
-    if (const auto meant = closest_name(name, known); !meant.empty() && meant != "no" + name)
+    if (const auto meant = misspelt_tag(name); !meant.empty())
       report.warning("tags." + name,
                      fmt::format("unknown tag, it has no effect; did you mean tags.{}?", meant));
 }
@@ -191,6 +197,24 @@ void pass_tags_to_server(Config& config) {
   config.node->postgresql.nosync = tags.nosync || tags.nostream;
   config.node->postgresql.nostream = tags.nostream;
   config.node->postgresql.nofailover = tags.nofailover;
+}
+
+std::vector<Problem> mistakes_in_tags(const json::Value& tags) {
+  Reporter report;
+  for (const auto& [name, value] : *tags.as_object()) {
+    const auto path = "tags." + name;
+    if (const auto meant = misspelt_tag(name); !meant.empty())
+      report.error(path, fmt::format("unknown tag; did you mean {}?", meant));
+    if (value.is_null()) continue;
+
+    for (const auto& tag : flag_tags) {
+      if (name == tag.name && !parse_switch(value))
+        report.error(path, "must be true or false, but " + described(value));
+      if (tag.priority != nullptr && name == tag.priority_name && !parse_integer(value))
+        report.error(path, "must be a whole number, but " + described(value));
+    }
+  }
+  return report.take();
 }
 
 std::vector<Problem> override_tags(Config& config, const json::Value& tags) {

@@ -67,8 +67,14 @@ Error Error::in(std::string_view what) const {
   std::string text(what);
   if (!detail_.empty()) text.append(": ").append(detail_);
 
-  Error out(code_, std::move(text));
-  out.symptom_ = symptom_;
+  Error out = *this;
+  out.detail_ = std::move(text);
+  return out;
+}
+
+Error Error::because(Reason reason) const {
+  Error out = *this;
+  out.reason_ = reason;
   return out;
 }
 

@@ -186,7 +186,8 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
     auto read = from.load();
     log_problems(read);
     if (!read.config)
-      return Error(errc::invalid_argument, front::failure_of(read.problems).message);
+      return Error(errc::invalid_argument, front::failure_of(read.problems).message)
+          .because(Reason::invalid_config);
 
     source = std::move(from);
     logs_to_file = !read.config->log.dir.empty();
@@ -225,7 +226,8 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
 
   // From the start on, the worker's thread reads the callbacks without a mutex.
   Expected<void> before_start(const std::function<void()>& set) {
-    Expected<void> out = Failure{Code::conflict, "set the callback before the agent starts"};
+    Expected<void> out = Failure{
+        Code::conflict, "set the callback before the agent starts", Reason::already_started};
     shown.change([&](const State& state) {
       if (state.phase != Phase::opened) return;
       set();
@@ -391,7 +393,9 @@ Expected<void> Agent::start(TimeLimit limit, OnRole on_role) {
     return fit;
   }
   if (!impl->begin(std::move(on_role)))
-    return Failure{Code::conflict, "the agent was started or stopped before; open a new one"};
+    return Failure{Code::conflict,
+                   "the agent was started or stopped before; open a new one",
+                   Reason::already_started};
   const auto state = impl->shown.wait(front::span_of(limit), [&](const Impl::State& s) {
     return s.phase != Impl::Phase::starting || handle->cancelled;
   });
@@ -468,6 +472,8 @@ Expected<void> Agent::set_tags(const std::string& tags, TimeLimit limit) {
   if (!parsed || !parsed->is_object())
     return Failure{Code::invalid_argument,
                    R"(the tags must be a JSON object, such as {"nofailover": true})"};
+  if (const auto problems = config::mistakes_in_tags(*parsed); !problems.empty())
+    return front::failure_of(problems);
 
   const auto deadline = impl->worker.deadline(limit);
   const auto since = impl->worker.call<TimePoint>(

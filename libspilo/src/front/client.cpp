@@ -69,14 +69,17 @@ Expected<std::string> change_leader(ClientCall& call,
     if (const auto lost =
             control::commits_lost_by_failover(call.cluster, view, NodeName(candidate));
         !lost.empty())
-      return Failure{Code::conflict, lost + ". To fail over all the same, set accept_loss."};
+      return Failure{Code::conflict,
+                     lost + ". To fail over all the same, set accept_loss.",
+                     Reason::data_loss};
 
   call.on_phase = options.on_phase;
   const auto report = send_handover(call, request);
   if (report.code != control::Exit::done) return front::failure_of(report);
   if (!report.leader.empty()) return report.leader;
   return Failure{Code::ambiguous,
-                 report.text + ", but the store can't be read, so the promotion is not confirmed"};
+                 report.text + ", but the store can't be read, so the promotion is not confirmed",
+                 Reason::store_unavailable};
 }
 
 Expected<void> change_pause(ClientCall& call, bool wanted) {
@@ -88,7 +91,8 @@ Expected<void> change_pause(ClientCall& call, bool wanted) {
   return Failure{Code::ambiguous,
                  fmt::format("the cluster is {}, but these members have not confirmed it: {}",
                              wanted ? "paused" : "resumed",
-                             fmt::join(behind, ", "))};
+                             fmt::join(behind, ", ")),
+                 Reason::unconfirmed};
 }
 
 std::vector<std::string> warnings_for(ClientCall& call,
@@ -246,7 +250,8 @@ Expected<void> Client::rollback_upgrade(const RollbackOptions& options) const {
     call.cluster.store();  // throws Stop without a store
     const auto& view = call.picture.view;
     if (const auto loss = control::loss_of_rollback(view); !loss.empty() && !options.accept_loss)
-      throw control::Stop(control::Exit::refused, loss + " To agree, set accept_loss.");
+      throw control::Stop(
+          control::Exit::refused, Reason::data_loss, loss + " To agree, set accept_loss.");
     control::MajorUpgrade order(call.cluster, upgrade::parse_record(view.upgrade).to);
     return front::outcome_of(order.roll_back(view));
   });

@@ -52,10 +52,10 @@ void ClientCaller::finish(const Failure* failure) {
 
 void ClientCaller::require_time() const {
   if (clock().now() >= deadline)
-    throw control::Stop(control::Exit::error,
-                        "the time limit has passed before the members could be asked; nothing "
-                        "was changed",
-                        Error(errc::timed_out));
+    throw control::Stop(
+        control::Exit::error,
+        Reason::timed_out,
+        "the time limit has passed before the members could be asked; nothing was changed");
 }
 
 const std::string& ClientCaller::cluster_name() const {
@@ -76,18 +76,20 @@ ClientCall::ClientCall(control::Settings of_client,
                        const char* name,
                        std::string reason)
     : ClientCaller(std::move(of_client), cancel, limit, name, std::move(reason)),
-      cluster(*this, settings, cluster_name()),
-      picture(cluster.require(wait(cluster.read(deadline)))) {}
+      cluster(*this, settings, cluster_name()) {
+  if (limit <= TimeLimit::zero()) require_time();  // the store is not at fault then
+  picture = cluster.require(wait(cluster.read(deadline)));
+}
 
 const Member& require_member(const ClientCall& call, const std::string& name) {
   call.record->add_word(name);
   if (const auto* member = call.picture.view.member(NodeName(name))) return *member;
   throw control::Stop(control::Exit::error,
+                      Reason::no_member,
                       fmt::format("cluster {} has no member '{}'; its members are: {}",
                                   call.cluster.name(),
                                   name,
-                                  control::names_of(call.picture.view.members)),
-                      Error(errc::not_found));
+                                  control::names_of(call.picture.view.members)));
 }
 
 Failure failure_of_cancellation(bool may_have_changed) {

@@ -32,7 +32,8 @@ Expected<void> change_site(ClientCall& call, control::SiteOrder order, const Sit
     return Failure{Code::conflict,
                    fmt::format("{}\nTo {} the cluster all the same, set accept_loss.",
                                fmt::join(risks, "\n"),
-                               order.goal.verb)};
+                               order.goal.verb),
+                   Reason::data_loss};
 
   call.require_time();
   call.on_phase = options.on_phase;
@@ -74,7 +75,8 @@ Expected<void> Client::remove(const std::string& leader, TimeLimit limit) const 
                      fmt::format("{} may still lead cluster {}. Stop the nodes first, or name this "
                                  "leader to remove the cluster all the same.",
                                  leads,
-                                 call.cluster.name())};
+                                 call.cluster.name()),
+                     Reason::member_leads};
 
     control::remove_cluster(call.cluster);
     return {};

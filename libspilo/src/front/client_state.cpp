@@ -44,23 +44,24 @@ Client::Member client_member(const json::Value& row) {
           .unfit = lacks_in(row.find("unfit"))};
 }
 
-Code code_of(control::Exit exit, std::optional<errc> cause) {
+Code code_of_exit(control::Exit exit, Reason reason) {
   if (exit == control::Exit::unknown) return Code::ambiguous;
   if (exit == control::Exit::failed) return Code::command_failed;
   if (exit == control::Exit::usage) return Code::invalid_argument;
-  // Nothing was changed, so only a read has lost its answer.
-  if (cause == errc::ambiguous) return Code::unavailable;
-  return static_cast<Code>(cause.value_or(errc::conflict));
+  return code_of(reason);
 }
 
 }  // namespace
 
 Failure failure_of(const control::Report& report) {
-  return {code_of(report.code, report.cause), report.text};
+  Failure out{code_of_exit(report.code, report.reason), report.text};
+  if (!is_general(report.reason)) out.reason = report.reason;
+  return out;
 }
 
 Failure failure_of(const control::Stop& stop) {
-  return {code_of(stop.code(), stop.cause()), stop.message() + stop.advice()};
+  return failure_of(
+      control::Report{stop.code(), stop.message() + stop.advice(), {}, stop.reason()});
 }
 
 Expected<void> outcome_of(const control::Report& report) {
@@ -97,7 +98,8 @@ Expected<Client::State> state_of(const ClusterView& view,
                    fmt::format("{} has no cluster {}: check the name and the namespace, or start "
                                "its first node",
                                where,
-                               cluster.str())};
+                               cluster.str()),
+                   Reason::no_cluster};
   return out;
 }
 

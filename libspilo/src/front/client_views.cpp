@@ -57,7 +57,9 @@ Expected<Client::Explanation> explain_cluster(front::ClientCaller& caller) {
 
   const auto why = control::ask_why(cluster, picture.view.members);
   if (why.silent.size() == picture.view.members.size())
-    return Failure{Code::unavailable, fmt::format("{}", fmt::join(why.silent, "\n"))};
+    return Failure{Code::unavailable,
+                   fmt::format("{}", fmt::join(why.silent, "\n")),
+                   Reason::member_unavailable};
 
   Client::Explanation out;
   for (const auto& one : why.story) out.decisions.push_back(client_decision(one, one.sentence));
@@ -101,7 +103,8 @@ Expected<Client::Member> Client::leader(TimeLimit limit) const {
   if (!now) return now.error();
   const auto found = std::ranges::find(now->members, now->leader, &Member::name);
   if (found != now->members.end()) return *found;
-  return Failure{Code::not_found, "no member leads; `spiloctl why` shows the reason"};
+  return Failure{
+      Code::not_found, "no member leads; `spiloctl why` shows the reason", Reason::no_leader};
 }
 
 Expected<std::vector<Client::TimelineSwitch>> Client::history(TimeLimit limit) const {

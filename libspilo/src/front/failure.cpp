@@ -1,19 +1,26 @@
 #include "failure.hpp"
 
+#include "core/reason.hpp"
+
 namespace spilo::front {
 
 static_assert(static_cast<int>(Code::not_found) == static_cast<int>(errc::not_found) &&
               static_cast<int>(Code::command_failed) == static_cast<int>(errc::command_failed));
+static_assert(static_cast<int>(Reason::command_failed) == static_cast<int>(Code::command_failed));
 
 Failure failure_of(const Error& error) {
+  const auto reason = reason_of(error);
   // An error of the system does not tell whether a write took effect.
-  if (error.code().category() != spilo_category()) return {Code::ambiguous, error.text()};
-  return {static_cast<Code>(error.code().value()),
-          error.detail().empty() ? error.text() : error.detail()};
+  if (error.code().category() != spilo_category()) return {Code::ambiguous, error.text(), reason};
+
+  // Whether a silent store gives `timed_out` or `unavailable` depends on its adapter.
+  const auto code =
+      error.is(errc::timed_out) ? code_of(reason) : static_cast<Code>(error.code().value());
+  return {code, error.detail().empty() ? error.text() : error.detail(), reason};
 }
 
 Failure failure_of(const std::vector<config::Problem>& problems) {
-  Failure out;
+  Failure out{Code::invalid_argument, {}, Reason::invalid_config};
   for (const auto& problem : problems) {
     if (problem.severity != config::Problem::Severity::error) continue;
     if (!out.message.empty()) out.message += '\n';
@@ -36,7 +43,8 @@ Failure cancelled_late() {
 
 Failure no_resources(const std::exception& error) {
   return {Code::unavailable,
-          std::string("the system has refused a thread or a file: ") + error.what()};
+          std::string("the system has refused a thread or a file: ") + error.what(),
+          Reason::no_resources};
 }
 
 }  // namespace spilo::front

@@ -5,6 +5,7 @@
 
 #include "callbacks.hpp"
 #include "config/config_file.hpp"
+#include "core/reason.hpp"
 #include "environment.hpp"
 #include "handle.hpp"
 #include "runtime/named_election.hpp"
@@ -88,14 +89,19 @@ struct LeaderElection::Impl {
 
   boost::asio::awaitable<void> run() {
     running = true;
+    if (!*on_leader) election->wait_in_line();
     const auto ended = co_await election->run();  // open() has ruled its errors out
     (void)ended;
     running = false;
   }
 
+  Error of_store(const Error& error) const {
+    return error.in(store.description).because(reason_of_store(error));
+  }
+
   Async<std::string> leader(TimePoint deadline) {
     const auto snapshot = co_await store.store->read(dcs::Freshness::linearizable, deadline);
-    if (snapshot.has_error()) co_return snapshot.error().in(store.description);
+    if (snapshot.has_error()) co_return of_store(snapshot.error());
     const auto* entry = snapshot->find(election_key);
     if (entry == nullptr) co_return std::string();
     co_return entry->value;
@@ -109,7 +115,8 @@ struct LeaderElection::Impl {
     resigning = released != Released::yes;
     if (!resigning) co_return Result<void>();
     co_return Error(released == Released::no ? errc::unavailable : errc::ambiguous,
-                    store.description + " has not confirmed the release of the lock");
+                    store.description + " has not confirmed the release of the lock")
+        .because(Reason::store_unavailable);
   }
 
   // The end of the session deletes the key if it is ours.
@@ -121,7 +128,7 @@ struct LeaderElection::Impl {
       if (!slept) co_return Error(errc::cancelled);
     }
     const auto ended = co_await store.store->end_session(deadline);
-    if (ended.has_error()) co_return ended.error().in(store.description);
+    if (ended.has_error()) co_return of_store(ended.error());
     co_return ended;
   }
 
@@ -209,7 +216,8 @@ Expected<void> LeaderElection::on_leader(OnLeader callback) {
   if (!impl_) return front::closed();
 
   auto next = std::make_shared<const OnLeader>(std::move(callback));
-  Expected<void> out = Failure{Code::conflict, "set the callback before the election starts"};
+  Expected<void> out = Failure{
+      Code::conflict, "set the callback before the election starts", Reason::already_started};
   impl_->shown.change([&](const Impl::State& state) {
     if (state.phase != Impl::Phase::opened) return;
     impl_->on_leader.swap(next);
@@ -236,8 +244,9 @@ LeaderElection LeaderElection::clone() const {
 Expected<void> LeaderElection::start(OnEvent on_event) {
   const auto impl = impl_;
   if (!impl) return front::closed();
-  Expected<void> out =
-      Failure{Code::conflict, "the election was started or stopped before; open a new one"};
+  Expected<void> out = Failure{Code::conflict,
+                               "the election was started or stopped before; open a new one",
+                               Reason::already_started};
   // The work is queued under the mutex of `shown`, so a stop is never queued before the start.
   impl->shown.change([&, self = impl.get()](Impl::State& state) {
     if (state.phase != Impl::Phase::opened) return;
@@ -270,10 +279,15 @@ Expected<std::uint64_t> LeaderElection::wait_for_lock(TimeLimit limit) const {
       [self = impl.get()](TimePoint now) { return self->leader(now + 500ms); },
       &handle->cancelled);
   if (handle->cancelled) return front::cancelled_early();
-  if (!holder) return Failure{Code::timed_out, "no lock: " + holder.error().message};
-  return Failure{Code::timed_out,
-                 holder->empty() ? "the lock is free, but this participant has not got it yet"
-                                 : *holder + " holds the lock"};
+  if (!holder) {
+    const auto reason = holder.error().reason;
+    return Failure{Code::timed_out,
+                   "no lock: " + holder.error().message,
+                   is_general(reason) ? Reason::timed_out : reason};
+  }
+  if (holder->empty())
+    return Failure{Code::timed_out, "the lock is free, but this participant has not got it yet"};
+  return Failure{Code::timed_out, *holder + " holds the lock", Reason::lock_held};
 }
 
 std::uint64_t LeaderElection::token() const {

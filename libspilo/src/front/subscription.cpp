@@ -83,7 +83,7 @@ struct Subscription::Hub {
     request.options = filter->store;
     request.must_exist = true;
     auto store = open_store(worker.executor(), worker.clock(), request);
-    if (store.has_error()) co_return store.error();
+    if (store.has_error()) co_return store.error().because(reason_of_store(store.error()));
 
     opened.emplace(filter, std::move(*store));
     co_return Result<void>();

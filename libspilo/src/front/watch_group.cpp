@@ -10,7 +10,7 @@
 namespace spilo::front {
 namespace {
 
-// A store that has fallen silent reports no change either, so a cluster is read again after this time.
+// A report of a change can get lost, so a cluster is read again after this time.
 constexpr Duration watch_reads_after = std::chrono::seconds(10);
 // A large group takes longer for these reads, so that it does not load its store.
 constexpr std::size_t refreshes_a_second = 4;
@@ -124,7 +124,12 @@ void WatchGroup::start_reads() {
 
 boost::asio::awaitable<void> WatchGroup::read(std::string path) {
   const auto began = clock_.now();
-  const auto snapshot = co_await feed_->read(path, began + Client::to_read);
+  // While the watches show a state, the store's silence must end a read in time.
+  const auto ttl = shortest_ttl();
+  auto deadline = began + Client::to_read;
+  if (answered_ != TimePoint{})
+    deadline = std::min(deadline, std::max(answered_ + ttl * 3 / 4, began + ttl / 4));
+  const auto snapshot = co_await feed_->read(path, deadline);
   auto& cluster = clusters_.at(path);
 
   if (snapshot.has_value()) {
@@ -135,7 +140,7 @@ boost::asio::awaitable<void> WatchGroup::read(std::string path) {
     if (recovered)
       for (const auto& [other, each] : clusters_)
         if (each.failed && !each.reading) unsure(other);
-  } else if (dcs::is_outage(snapshot.error()) && answered_ < clock_.now() - Client::to_read / 2) {
+  } else if (dcs::is_outage(snapshot.error()) && answered_ < clock_.now() - ttl / 2) {
     // No other read has succeeded lately, so each of the other clusters would fail as slowly.
     answered_ = {};
     for (auto& [other, each] : clusters_) tell(each, snapshot.error());
@@ -151,6 +156,7 @@ boost::asio::awaitable<void> WatchGroup::read(std::string path) {
 
 void WatchGroup::tell(Followed& cluster, const Result<ClusterView>& view) {
   cluster.failed = view.has_error();
+  if (view.has_value()) cluster.ttl = view->config ? view->config->timing.ttl : Timing().ttl;
   cluster.due = clock_.now() + (cluster.failed ? Duration() : watch_reads_after);
 
   // A watch must not begin with a state that was read before its start.
@@ -158,9 +164,26 @@ void WatchGroup::tell(Followed& cluster, const Result<ClusterView>& view) {
     if (cluster.failed || view->read_started >= added) watcher->see(view, where_);
 }
 
+Duration WatchGroup::shortest_ttl() const {
+  Duration out = 2 * Client::to_read;  // a longer one changes nothing
+  for (const auto& one : clusters_) out = std::min(out, one.second.ttl);
+  return out;
+}
+
+// A store that has fallen silent reports no change either. One read tells for the whole group.
+void WatchGroup::probe_store() {
+  if (answered_ == TimePoint{} || clock_.now() < answered_ + shortest_ttl() / 5) return;
+
+  const auto rank = [](const auto& one) { return std::pair(one.second.failed, one.second.due); };
+  const auto stalest = std::ranges::min_element(clusters_, {}, rank);
+  if (stalest != clusters_.end() && !stalest->second.reading) changed(stalest->first);
+}
+
 boost::asio::awaitable<void> WatchGroup::refresh() {
   while (!ending_) {
     co_await sleep_until(clock_, clock_.now() + std::chrono::seconds(1));
+
+    probe_store();
 
     // Failed reads have their own quota, because a large group always has routine reads that are overdue.
     const auto now = clock_.now();

@@ -48,7 +48,8 @@ class WatchGroup final : public dcs::FeedReader {
     Need need = Need::none;
     bool reading = false;
     bool failed = false;
-    TimePoint due{};  // of the next read without a reported change
+    TimePoint due{};                 // of the next read without a reported change
+    Duration ttl = Duration::max();  // as last read
   };
 
   void want(const std::string& path, Need need);
@@ -56,6 +57,8 @@ class WatchGroup final : public dcs::FeedReader {
   boost::asio::awaitable<void> read(std::string path);
   void tell(Followed& cluster, const Result<ClusterView>& view);
   void drop_if_unused(const std::string& path);
+  Duration shortest_ttl() const;
+  void probe_store();
   boost::asio::awaitable<void> refresh();
 
   boost::asio::any_io_executor executor_;

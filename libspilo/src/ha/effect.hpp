@@ -177,6 +177,7 @@ struct Reply {
   int status = 200;  // an HTTP status
   std::string text;
   ReplyCode code = code_of_status(status);
+  std::optional<Reason> cause = {};  // empty: reason_of_reply()
   bool operator==(const Reply&) const = default;
 };
 struct Exit {

@@ -10,6 +10,8 @@
 namespace spilo {
 
 inline constexpr const char* reply_code_header = "X-Spilo-Code";
+// Has the Reason of a refusal or a failure.
+inline constexpr const char* reply_error_header = "X-Spilo-Error";
 
 enum class ReplyCode {
   done,               // carried out, or scheduled
@@ -29,6 +31,8 @@ constexpr ReplyCode code_of_status(int status) noexcept {
 }
 // The code of a request that has ended with this error of the store, or of a wait.
 ReplyCode code_of_error(const Error& error) noexcept;
+// The reason of a refusal or a failure that names no other one.
+Reason reason_of_reply(int status, ReplyCode code) noexcept;
 
 std::string_view to_text(ReplyCode code) noexcept;
 std::optional<ReplyCode> parse_reply_code(std::string_view text) noexcept;

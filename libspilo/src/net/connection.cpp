@@ -165,6 +165,7 @@ bool is_verify_failure(error_code ec) noexcept {
 }
 
 Symptom symptom_of_connect(error_code ec) noexcept {
+  if (ec.category() == asio::error::get_ssl_category()) return Symptom::tls_failed;
   if (ec == asio::error::connection_refused) return Symptom::connection_refused;
   const bool ended = is_end(ec) || ec == asio::error::connection_reset;
   return ended ? Symptom::handshake_ended : Symptom::unknown;

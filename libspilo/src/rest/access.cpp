@@ -12,6 +12,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 
+#include "body.hpp"
 #include "model/reply_code.hpp"
 #include "model/spelling.hpp"
 #include "runtime/with_deadline.hpp"
@@ -65,6 +66,7 @@ net::HttpResponse refused(int status, std::string sentence, ReplyCode code = Rep
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "text/html");
   headers.emplace_back(reply_code_header, to_text(code));
+  add_error_header(headers, status, code);
   if (status == 401) headers.emplace_back("WWW-Authenticate", "Basic realm=\"Patroni\"");
   return net::HttpResponse(status, std::move(headers), std::move(sentence));
 }

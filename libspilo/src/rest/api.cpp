@@ -11,6 +11,7 @@
 #include <charconv>
 
 #include "body.hpp"
+#include "core/reason.hpp"
 #include "model/codec.hpp"
 #include "model/public_settings.hpp"
 #include "model/zone_candidate.hpp"
@@ -277,7 +278,8 @@ RestApi::Reply RestApi::show_config(Request request) {
 
   const auto status = board_.get();
   const auto* config = config_of(*status);
-  if (config == nullptr) co_return error_page(502, "the store has no usable configuration");
+  if (config == nullptr)
+    co_return error_page(502, "the store has no usable configuration", Reason::no_config);
   if (refusal.status() == 0) co_return json_reply(200, config->document);
   co_return json_reply(200, public_config(config->document));
 }
@@ -299,7 +301,8 @@ RestApi::Reply RestApi::show_store(Action action, std::shared_ptr<const PublicSt
     co_return error_page(
         503,
         fmt::format("the store has not been read yet: {}",
-                    status.store_problem.empty() ? "starting" : status.store_problem));
+                    status.store_problem.empty() ? "starting" : status.store_problem),
+        reason_of_store(now.error()));
   }
   if (action == Action::show_cluster) co_return json_reply(200, cluster_json(status));
   auto record = upgrade_json(*status.cluster);
@@ -343,13 +346,11 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
   if (switchover && candidate.empty() && !zone.empty()) {
     const auto view = co_await operations_.look(clock_.now() + store_patience);
     if (view.has_error())
-      co_return outcome_reply(
-          Outcome(503,
-                  "switchover was not requested: the store does not answer: " + view.error().text(),
-                  code_of_error(view.error())));
+      co_return outcome_reply(store_failed("switchover was not requested", view.error()));
     const auto chosen = candidate_in_zone(*view, zone);
     if (chosen.name.empty())
-      co_return outcome_reply(Outcome(412, "switchover is not possible: " + chosen.refusal));
+      co_return outcome_reply(
+          Outcome(412, "switchover is not possible: " + chosen.refusal, Reason::no_candidate));
     candidate = chosen.name;
   }
 
@@ -394,14 +395,19 @@ RestApi::Reply RestApi::change_config(Request request, bool replace) {
   auto answer = json::Value::object();
   answer.set("error", "the configuration was not changed");
   answer.set("violations", rows_of(outcome.violations));
-  co_return json_reply(outcome.status, answer);
+  co_return json_reply(outcome.status, answer, outcome.cause);
 }
 
 RestApi::Reply RestApi::ask(ha::OperatorRequest request) {
-  if (!node_.serve) co_return text_reply(503, "this node takes no requests");
+  if (!node_.serve)
+    co_return text_reply(503, "this node takes no requests", Reason::member_unavailable);
   const auto reply = co_await node_.serve(std::move(request));
-  if (reply) co_return outcome_reply(Outcome(reply->status, reply->text, reply->code));
-  co_return outcome_reply(Outcome(503, reply.error().text(), code_of_error(reply.error())));
+  if (!reply)
+    co_return outcome_reply(Outcome(503, reply.error().text(), code_of_error(reply.error())));
+
+  Outcome outcome(reply->status, reply->text, reply->code);
+  outcome.cause = reply->cause;
+  co_return outcome_reply(outcome);
 }
 
 RestApi::Reply RestApi::restart(Request request) {
@@ -412,7 +418,7 @@ RestApi::Reply RestApi::restart(Request request) {
   auto problem = read_restart(body.document(), clock_.wall_now(), order);
   if (problem) co_return outcome_reply(*problem);
   if (order.schedule && is_paused(*board_.get()))
-    co_return text_reply(500, "Can't schedule restart in the paused state");
+    co_return text_reply(500, "Can't schedule restart in the paused state", Reason::paused);
   auto reply = co_await ask(std::move(order));
   if (reply.status() != 200) co_return reply;
   // If PostgreSQL refuses a changed configuration, it is started with the last one that it accepted.
@@ -513,7 +519,8 @@ RestApi::Reply RestApi::failsafe(Request request) {
   if (name.empty()) co_return text_reply(400, "name: the leader that asks is missing");
   if (holds_lock(*status, instant()) || (status->node && status->node->accepts_writes()))
     co_return text_reply(500, "Running as a leader");
-  if (!node_.hear_failsafe) co_return text_reply(503, "this node takes no requests");
+  if (!node_.hear_failsafe)
+    co_return text_reply(503, "this node takes no requests", Reason::member_unavailable);
   auto question = codec::parse_failsafe_question(document);
   auto answer = co_await node_.hear_failsafe(std::move(question));
   if (!answer) co_return text_reply(503, answer.error().text());

@@ -6,6 +6,7 @@
 #include <array>
 
 #include "model/dynamic_config.hpp"
+#include "spilo/expected.hpp"
 
 namespace spilo::rest {
 namespace {
@@ -76,9 +77,18 @@ std::optional<Outcome> read_filters(const json::Value& document, ha::OperatorReq
 
 }  // namespace
 
-net::HttpResponse text_reply(int status, std::string sentence) {
+void add_error_header(net::HttpHeaders& headers,
+                      int status,
+                      ReplyCode code,
+                      std::optional<Reason> cause) {
+  if (status < 400 && code != ReplyCode::other_leader) return;
+  headers.emplace_back(reply_error_header, to_text(cause.value_or(reason_of_reply(status, code))));
+}
+
+net::HttpResponse text_reply(int status, std::string sentence, std::optional<Reason> cause) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "text/html");
+  add_error_header(headers, status, code_of_status(status), cause);
   return net::HttpResponse(status, std::move(headers), std::move(sentence));
 }
 
@@ -86,19 +96,22 @@ net::HttpResponse outcome_reply(const Outcome& outcome) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "text/html");
   headers.emplace_back(reply_code_header, to_text(outcome.code));
+  add_error_header(headers, outcome.status, outcome.code, outcome.cause);
   if (!outcome.reason.empty()) headers.emplace_back("X-Spilo-Reason", header_text(outcome.reason));
   return net::HttpResponse(outcome.status, std::move(headers), outcome.text);
 }
 
-net::HttpResponse json_reply(int status, const json::Value& value) {
+net::HttpResponse json_reply(int status, const json::Value& value, std::optional<Reason> cause) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "application/json");
+  if (cause) add_error_header(headers, status, code_of_status(status), cause);
   return net::HttpResponse(status, std::move(headers), json::dump(value, json::Style::spaced));
 }
 
-net::HttpResponse error_page(int status, std::string sentence) {
+net::HttpResponse error_page(int status, std::string sentence, std::optional<Reason> cause) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "text/html;charset=utf-8");
+  add_error_header(headers, status, code_of_status(status), cause);
   auto page = fmt::format(
       "<!DOCTYPE HTML>\n<html><head><title>Error {0}</title></head>\n"
       "<body><h1>Error {0}</h1><p>{1}.</p></body></html>\n",

@@ -12,12 +12,20 @@
 
 namespace spilo::rest {
 
-net::HttpResponse text_reply(int status, std::string sentence);
+// Adds the reason of a refusal or a failure. Without `cause`, status and code tell it.
+void add_error_header(net::HttpHeaders& headers,
+                      int status,
+                      ReplyCode code,
+                      std::optional<Reason> cause = {});
+
+net::HttpResponse text_reply(int status, std::string sentence, std::optional<Reason> cause = {});
 // The answer to an operator's request, with its code and its reason in headers.
 net::HttpResponse outcome_reply(const Outcome& outcome);
-net::HttpResponse json_reply(int status, const json::Value& value);
+net::HttpResponse json_reply(int status,
+                             const json::Value& value,
+                             std::optional<Reason> cause = {});
 // A small HTML page like the one that Patroni sends for errors.
-net::HttpResponse error_page(int status, std::string sentence);
+net::HttpResponse error_page(int status, std::string sentence, std::optional<Reason> cause = {});
 
 // Makes a text suitable for an HTTP header: replaces control characters, and limits the length.
 std::string header_text(std::string_view text);

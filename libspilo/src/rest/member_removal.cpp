@@ -6,6 +6,7 @@
 
 #include "body.hpp"
 #include "core/percent_encoding.hpp"
+#include "core/reason.hpp"
 #include "model/codec.hpp"
 #include "model/keys.hpp"
 #include "model/upgrade.hpp"
@@ -74,25 +75,31 @@ RestApi::Reply RestApi::remove_member(Request request) {
   co_await refresh(Duration{});
   const auto patience = std::chrono::seconds(5);
   auto view = co_await operations_.look(clock_.now() + patience);
-  if (view.has_error()) co_return text_reply(503, view.error().text());
+  if (view.has_error())
+    co_return text_reply(503, view.error().text(), reason_of_store(view.error()));
   PublicStatus status(*board_.get());
   status.cluster = std::move(*view);
   if (!holds_lock(status, instant()) || !server_answers(status) || !status.cluster->config)
-    co_return text_reply(503, "only a leader whose PostgreSQL runs can remove a member");
+    co_return text_reply(
+        503, "only a leader whose PostgreSQL runs can remove a member", Reason::leader_mismatch);
   if (const auto reason = reason_to_keep(status, name); !reason.empty())
-    co_return text_reply(409, fmt::format("{} is not removed, because {}", name.str(), reason));
+    co_return text_reply(
+        409,
+        fmt::format("{} is not removed, because {}", name.str(), reason),
+        name == status.identity.node ? Reason::member_leads : Reason::member_in_use);
   if (!is_remembered(status, name))
     co_return text_reply(404,
                          fmt::format("the cluster keeps nothing of {}: the name is wrong, or the "
                                      "member is forgotten already",
-                                     name.str()));
+                                     name.str()),
+                         Reason::no_member);
 
   const auto deadline = clock_.now() + patience + 3 * status.cluster->config->timing.loop_wait;
   if (const auto* key = stale_key_of(*status.cluster, name)) {
     const auto erased = co_await operations_.store().erase(
         keys::member(name), key->key_version, clock_.now() + patience);
     if (erased.has_error())
-      co_return outcome_reply(Outcome(503, erased.error().text(), code_of_error(erased.error())));
+      co_return outcome_reply(store_failed("the removal has stopped", erased.error()));
     // The leader would retain the slot again as long as it sees the key.
     const auto has_no_key = [&name](const PublicStatus& now) {
       return now.cluster && stale_key_of(*now.cluster, name) == nullptr;

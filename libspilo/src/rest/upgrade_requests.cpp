@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "body.hpp"
+#include "core/reason.hpp"
 #include "runtime/upgrade_keys.hpp"
 
 namespace spilo::rest {
@@ -30,14 +31,21 @@ std::string problem_of_order(const json::Value& order) {
   return to && std::in_range<int>(*to) ? "" : "to must be a major version, as the number 18";
 }
 
-net::HttpResponse record_reply(int status, const Result<upgrade::Record>& record) {
+net::HttpResponse record_reply(int status,
+                               const Result<upgrade::Record>& record,
+                               Reason refusal = Reason::upgrade_refused) {
   if (record.has_value()) return json_reply(status, upgrade::shown(*record));
   const auto error = record.error();
-  if (error.is(errc::not_found)) return text_reply(404, error.detail());
-  if (error.is(errc::conflict)) return text_reply(409, error.detail());
-  if (is_certain(error)) return outcome_reply(Outcome(503, "nothing was changed: " + error.text()));
-  return outcome_reply(Outcome(
-      503, "status unknown, check with GET /upgrade: " + error.text(), ReplyCode::in_doubt));
+  if (error.is(errc::not_found)) return text_reply(404, error.detail(), Reason::no_upgrade);
+  if (error.is(errc::conflict))
+    return text_reply(409, error.detail(), error.reason().value_or(refusal));
+
+  Outcome out(503, "nothing was changed: " + error.text());
+  if (!is_certain(error))
+    out = Outcome(
+        503, "status unknown, check with GET /upgrade: " + error.text(), ReplyCode::in_doubt);
+  out.cause = reason_of_store(error);
+  return outcome_reply(out);
 }
 
 // Without `accepts_loss` the error says which commits the rollback would give up.
@@ -48,8 +56,9 @@ Async<upgrade::Record> order_rollback(ClusterStore& store, bool accepts_loss, Ti
   if (accepts_loss) co_return co_await upgrade::roll_back(store, record.id, deadline);
 
   auto why = upgrade::obstacle_of_rollback(record, *view);
-  if (why.empty()) why = upgrade::loss_of_rollback(record, *view) + " To agree, set accept_loss.";
-  co_return Error(errc::conflict, std::move(why));
+  if (!why.empty()) co_return Error(errc::conflict, std::move(why));
+  why = upgrade::loss_of_rollback(record, *view) + " To agree, set accept_loss.";
+  co_return Error(errc::conflict, std::move(why)).because(Reason::data_loss);
 }
 
 }  // namespace
@@ -88,7 +97,7 @@ boost::asio::awaitable<net::HttpResponse> begin_upgrade(ClusterStore& store,
 boost::asio::awaitable<net::HttpResponse> abort_upgrade(ClusterStore& store, TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
   const auto record = co_await upgrade::abort(store, deadline);
-  co_return record_reply(200, record);
+  co_return record_reply(200, record, Reason::too_late);
 }
 
 }  // namespace spilo::rest

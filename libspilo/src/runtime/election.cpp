@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 #include <exception>
+#include <random>
 #include <utility>
 
 #include "core/assert.hpp"
@@ -21,6 +22,10 @@ using namespace std::chrono_literals;
 using boost::asio::awaitable;
 
 struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
+  // The time between two looks of a participant that waits in line.
+  static constexpr Duration first_rest = 200ms;
+  static constexpr Duration longest_rest = 3s;
+
   Impl(boost::asio::any_io_executor ex, dcs::Store& s, Clock& c, Options o, Listener l)
       : executor(std::move(ex)),
         store(s),
@@ -86,6 +91,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
 
   void win(dcs::Version version, SessionId session) noexcept {
     held = version;
+    rest = first_rest;
     held_session = std::move(session);
     holder = options.self;
     at_risk_told = false;
@@ -156,6 +162,35 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
 
   Duration retry_after() const { return ha::times::store_retry(options.ttl); }
 
+  // The participant that has this key watches the lock. The key grants no right: each participant
+  // takes a lock that it finds free.
+  std::string next_key() const { return options.key + "-next"; }
+  bool is_next(const dcs::Snapshot& snapshot) const {
+    const auto* next = snapshot.find(next_key());
+    return next != nullptr && !lease.session.empty() && next->owner == lease.session;
+  }
+
+  // Returns what look() returns while another participant holds the lock. If all of them watched it,
+  // each change would make all of them call the store.
+  awaitable<Duration> wait_for_turn(const dcs::Snapshot& snapshot) {
+    if (!waits_in_line || is_next(snapshot)) co_return Duration{};
+
+    if (snapshot.find(next_key()) == nullptr && !lease.session.empty() &&
+        clock.now() >= stand_back_until) {
+      dcs::Transaction step_up;
+      step_up.require(next_key(), dcs::Condition::absent());
+      step_up.put(next_key(), options.self.str(), dcs::Binding::session);
+      const auto until = clock.now() + third();
+      const auto committed = co_await store.commit(std::move(step_up), until);
+      if (committed.has_value()) co_return Duration(1ms);
+    }
+
+    // The random part keeps apart the participants that have started together.
+    const auto longest = std::min(rest, third());
+    rest = std::min(2 * rest, longest_rest);
+    co_return longest* std::uniform_int_distribution<int>(50, 100)(random) / 100;
+  }
+
   // Looks for the election's key in `snapshot`, and takes the key if it is free. If the key is ours
   // from an earlier grant, deletes it first. Returns the time until the next look. Zero: look again
   // when the store reports a change.
@@ -172,7 +207,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
         co_return Duration{};
     }
     tell_leader();
-    if (entry != nullptr && holder != options.self) co_return Duration{};
+    if (entry != nullptr && holder != options.self) co_return co_await wait_for_turn(snapshot);
     if (clock.now() < stand_back_until) co_return stand_back_until - clock.now();
     if (entry != nullptr) {
       // An earlier process with our name might have bound the key to its session. Wait until that
@@ -195,6 +230,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     dcs::Transaction take;
     take.require(options.key, dcs::Condition::absent());
     take.put(options.key, options.self.str(), dcs::Binding::session);
+    if (is_next(snapshot)) take.erase(next_key());
     auto committed = co_await store.commit(std::move(take), until);
     if (committed.has_error()) co_return committed.error().is(errc::conflict) ? 1ms : retry_after();
     // If the election was stopped or has resigned in the meantime, do not tell the listener about
@@ -224,6 +260,9 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
   NodeName holder;
   std::optional<NodeName> told_leader;
   TimePoint stand_back_until{};
+  bool waits_in_line = false;
+  Duration rest = first_rest;
+  std::mt19937_64 random{std::hash<std::string>{}(options.self.str())};
   bool at_risk_told = false;
   bool look_again = false;
   bool stopping = false;
@@ -257,6 +296,10 @@ std::optional<std::uint64_t> Election::token() const noexcept {
 }
 NodeName Election::leader() const {
   return impl_->holder;
+}
+
+void Election::wait_in_line() noexcept {
+  impl_->waits_in_line = true;
 }
 
 void Election::stop() {

@@ -12,6 +12,7 @@
 #include <exception>
 #include <iterator>
 
+#include "core/reason.hpp"
 #include "model/civil_time.hpp"
 #include "model/codec.hpp"
 #include "model/eligibility.hpp"
@@ -40,22 +41,18 @@ Duration patience_of(const ClusterView& view) {
   return 2 * std::max<Duration>(seconds(10), config_of(view).timing.loop_wait);
 }
 
-Outcome store_failed(std::string_view what, const Error& error) {
-  // The store's servers can have a lower limit of size than its adapter knows.
-  const bool invalid = error.is(errc::invalid_argument);
-  if (invalid || error.is(errc::denied))
-    return Outcome(invalid ? 422 : 503,
-                   fmt::format("{}: the store refuses the request: {}", what, error.text()));
-  return Outcome(503,
-                 fmt::format("{}: the store does not answer: {}", what, error.text()),
-                 code_of_error(error));
-}
-
 // `text` must be exactly Patroni's, because programs compare it. So the reason is in a separate
 // field.
 Outcome with_reason(int status, std::string text, std::string reason, ReplyCode code) {
   Outcome out(status, std::move(text), code);
   out.reason = std::move(reason);
+  return out;
+}
+
+Outcome request_not_written(const Error& error) {
+  auto out =
+      with_reason(503, "failed to write failover key into DCS", error.text(), code_of_error(error));
+  out.cause = reason_of_store(error);
   return out;
 }
 
@@ -95,7 +92,7 @@ Outcome invalid_config(std::vector<Violation> violations) {
   std::string text = "the configuration was not changed:";
   for (const auto& violation : violations)
     text += fmt::format("\n{}: {}", violation.path, violation.message);
-  Outcome out(422, std::move(text));
+  Outcome out(422, std::move(text), Reason::invalid_config);
   out.violations = std::move(violations);
   return out;
 }
@@ -103,7 +100,9 @@ Outcome invalid_config(std::vector<Violation> violations) {
 std::optional<Outcome> refuse_large_config(const json::Value& document, const dcs::Store& store) {
   const auto problem = config_size_problem(document, store);
   if (problem.empty()) return std::nullopt;
-  return Outcome(422, "the configuration was not changed, because it would be " + problem);
+  return Outcome(422,
+                 "the configuration was not changed, because it would be " + problem,
+                 Reason::invalid_config);
 }
 
 }  // namespace
@@ -160,6 +159,20 @@ std::optional<Outcome> parse_schedule(std::string_view text,
   at = time->clock - *time->offset;
   if (at < now) return Outcome(422, fmt::format("Cannot schedule {} in the past", action));
   return std::nullopt;
+}
+
+Outcome store_failed(std::string_view what, const Error& error) {
+  // The store's servers can have a lower limit of size than its adapter knows.
+  const bool invalid = error.is(errc::invalid_argument);
+  const bool refuses = invalid || error.is(errc::denied);
+  Outcome out(invalid ? 422 : 503,
+              fmt::format("{}: the store {}: {}",
+                          what,
+                          refuses ? "refuses the request" : "does not answer",
+                          error.text()),
+              code_of_error(error));
+  out.cause = reason_of_store(error);
+  return out;
 }
 
 std::string config_size_problem(const json::Value& document, const dcs::Store& store) {
@@ -279,30 +292,34 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
   const bool paused = config_of(view).pause;
   std::optional<Outcome> out;
   if (auto why = upgrade::obstacle_of_handover(view); !why.empty())
-    co_return Outcome(412, std::move(why));
+    co_return Outcome(412, std::move(why), Reason::upgrade_running);
   if (!request.scheduled_text.empty()) {
     if (request.kind == Kind::failover) co_return Outcome(400, "Failover can't be scheduled");
-    if (paused) co_return Outcome(400, "Can't schedule switchover in the paused state");
+    if (paused)
+      co_return Outcome(400, "Can't schedule switchover in the paused state", Reason::paused);
     WallTime at{};
     out = parse_schedule(request.scheduled_text, store_.clock().wall_now(), "switchover", at);
     if (out) co_return out;
     request.scheduled_at = at;
   }
   if (paused && request.candidate.empty())
-    co_return Outcome(400, "Switchover is possible only to a specific candidate in a paused state");
+    co_return Outcome(400,
+                      "Switchover is possible only to a specific candidate in a paused state",
+                      Reason::paused);
   // If a failover request names the leader, treat it as a switchover: that leader has to hand over.
   if (!request.leader.empty()) request.kind = Kind::switchover;
   if (request.leader == request.candidate)
-    co_return Outcome(400, "Switchover target and source are the same");
+    co_return Outcome(400, "Switchover target and source are the same", Reason::already_leader);
   if (request.scheduled_at) co_return out;
 
   if (!request.leader.empty() && request.old_leader != request.leader)
-    co_return Outcome(412, "leader name does not match");
+    co_return Outcome(412, "leader name does not match", Reason::leader_mismatch);
   // Without a leader the candidate may lack any number of commits. The operator has not accepted this.
   if (!request.led_by.empty() && request.old_leader != request.led_by)
     co_return Outcome(412,
                       fmt::format("{} no longer leads: check the cluster, and repeat the request",
-                                  request.led_by.str()));
+                                  request.led_by.str()),
+                      Reason::leader_mismatch);
   const bool sync = config_of(view).synchronous_mode && !view.sync.leader.empty();
   // In quorum mode any member can be the candidate. The votes of the other members can show that it
   // has all commits.
@@ -313,23 +330,26 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
       co_return Outcome(
           412, "candidate name does not match with sync_standby", ReplyCode::no_candidate);
     const auto* member = view.member(request.candidate);
-    if (member == nullptr) co_return Outcome(412, "candidate does not exists");
+    if (member == nullptr) co_return Outcome(412, "candidate does not exists", Reason::no_member);
     if (request.candidate == request.old_leader)
-      co_return Outcome(412, fmt::format("{} is the leader already", request.candidate.str()));
+      co_return Outcome(412,
+                        fmt::format("{} is the leader already", request.candidate.str()),
+                        Reason::already_leader);
     candidates.push_back(*member);
   } else {
     for (const auto& member : view.members) {
       if (member.name == request.old_leader || member.api_url.empty()) continue;
       if (!sync || view.sync.names(member.name)) candidates.push_back(member);
     }
+    const auto impossible = fmt::format("{} is not possible: ", request.action());
+    if (candidates.empty() && sync)
+      co_return Outcome(412, impossible + "can not find sync_standby", ReplyCode::no_candidate);
     if (candidates.empty())
-      co_return Outcome(412,
-                        fmt::format("{} is not possible: {}",
-                                    request.action(),
-                                    sync ? "can not find sync_standby"
-                                         : "cluster does not have members except leader"),
-                        sync ? ReplyCode::no_candidate : ReplyCode::refused);
+      co_return Outcome(
+          412, impossible + "cluster does not have members except leader", Reason::no_candidate);
   }
+  const bool all_tagged =
+      std::ranges::none_of(candidates, [](const Member& one) { return is_eligible(one.tags); });
   std::string problems = co_await no_good_candidate(std::move(candidates));
   if (!problems.empty())
     out = with_reason(
@@ -337,6 +357,7 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
         fmt::format("{} is not possible: no good candidates have been found", request.action()),
         std::move(problems),
         ReplyCode::no_candidate);
+  if (out && all_tagged) out->cause = Reason::no_candidate;
   co_return out;
 }
 
@@ -386,9 +407,7 @@ asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& reque
     co_return out;
   }
   const Error error = written.error();
-  const char* const not_written = "failed to write failover key into DCS";
-  if (!error.is(errc::ambiguous))
-    co_return with_reason(503, not_written, error.text(), code_of_error(error));
+  if (!error.is(errc::ambiguous)) co_return request_not_written(error);
   // The store might have accepted the write although its answer was lost. Read the key as soon as
   // the store answers again.
   const TimePoint deadline = request.started + patience_of(request.view);
@@ -398,7 +417,7 @@ asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& reque
       request.written = view->failover.version;
       co_return out;
     }
-    if (view) co_return with_reason(503, not_written, error.text(), code_of_error(error));
+    if (view) co_return request_not_written(error);
     const TimePoint next = store_.clock().now() + look_again;
     go_on = next < deadline && co_await sleep_until(store_.clock(), next);
   }
@@ -482,13 +501,16 @@ asio::awaitable<Outcome> Operations::cancel_switchover() {
   if (!view) co_return store_failed("the scheduled switchover was not deleted", view.error());
   if (!view->failover.scheduled_at) co_return Outcome(404, "no switchover is scheduled");
   if (hands_over() && *view->failover.scheduled_at <= store_.clock().wall_now())
-    co_return Outcome(409, "the switchover has begun, and can't be withdrawn any more");
+    co_return Outcome(
+        409, "the switchover has begun, and can't be withdrawn any more", Reason::too_late);
   const std::optional<dcs::Version> at = view->failover.version;
   const std::optional<LeaderKey> no_fence;
   auto written = co_await store_.write(keys::failover, "{}", at, no_fence, soon());
   if (written) co_return Outcome(200, "scheduled switchover deleted");
   if (written.error().is(errc::conflict))
-    co_return Outcome(409, "the switchover was changed or carried out meanwhile; look again");
+    co_return Outcome(409,
+                      "the switchover was changed or carried out meanwhile; look again",
+                      Reason::concurrent_change);
   co_return store_failed(
       written.error().is(errc::ambiguous)
           ? "the scheduled switchover may or may not have been deleted, check with `spiloctl list`"
@@ -511,7 +533,8 @@ asio::awaitable<Outcome> Operations::set_pause(bool paused, bool wait) {
         paused ? "cluster management was not paused" : "cluster management was not resumed",
         view.error());
   if (view->config && view->config->pause == paused)
-    co_return Outcome(409, paused ? "Cluster is already paused" : "Cluster is not paused");
+    co_return Outcome(
+        409, paused ? "Cluster is already paused" : "Cluster is not paused", Reason::already_done);
   auto patch = json::Value::object();
   patch.set("pause", paused ? json::Value(true) : json::Value());
   Outcome out = co_await patch_config(std::move(patch));
@@ -568,7 +591,8 @@ asio::awaitable<Outcome> Operations::write_config(json::Value document, dcs::Ver
     co_return Outcome(
         409,
         "the configuration was not changed: another request changed it meanwhile; look at it and "
-        "try again");
+        "try again",
+        Reason::concurrent_change);
   co_return store_failed(
       written.error().is(errc::ambiguous)
           ? "the configuration may or may not have been changed, check with `spiloctl show-config`"
@@ -588,7 +612,8 @@ asio::awaitable<Outcome> Operations::patch_config(json::Value patch) {
   if (!before.is_object())
     co_return Outcome(503,
                       "the configuration was not changed: the store has no usable configuration to "
-                      "merge into; replace it as a whole (PUT /config)");
+                      "merge into; replace it as a whole (PUT /config)",
+                      Reason::no_config);
   json::Value document = before;
   if (!json::merge_patch(document, patch)) {
     Outcome out(200, "nothing to change");

@@ -32,6 +32,9 @@ class Outcome {
       : Outcome(http, std::move(sentence), code_of_status(http)) {}
   Outcome(int http, std::string sentence, ReplyCode meaning)
       : status(http), text(std::move(sentence)), code(meaning) {}
+  Outcome(int http, std::string sentence, Reason why) : Outcome(http, std::move(sentence)) {
+    cause = why;
+  }
   bool ok() const noexcept { return status >= 200 && status < 300; }
 
   int status = 0;
@@ -44,7 +47,11 @@ class Outcome {
   // settings in the change whose values the nodes replace by others.
   std::vector<Violation> violations;
   ReplyCode code = ReplyCode::refused;
+  std::optional<Reason> cause;  // empty: reason_of_reply()
 };
+
+// The answer to a request that has ended with this error of the store. `what` says what became of it.
+Outcome store_failed(std::string_view what, const Error& error);
 
 // Reads the time of a scheduled switchover or restart into `at`. `action` is "switchover" or
 // "restart", for error messages. Returns nothing if the time is valid and in the future. Otherwise

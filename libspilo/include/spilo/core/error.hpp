@@ -6,6 +6,7 @@
 #include <boost/assert/source_location.hpp>
 #include <boost/system/error_code.hpp>
 #include <boost/system/result.hpp>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -38,7 +39,10 @@ enum class Symptom {
   no_connection,       // the deadline passed before the connection was open
   handshake_ended,     // the peer closed the connection during the TLS handshake
   connection_lost,     // the connection ended before the answer was complete
+  tls_failed,          // the peer's certificate is not trusted, or the peer does not speak our TLS
 };
+
+enum class Reason;  // spilo/expected.hpp
 
 // An error code for programs, and a text for people. The text says what was tried, on which object,
 // and what the answer was. This class has constructors for a reason: g++ 12 destroys an aggregate
@@ -53,8 +57,10 @@ class Error {
   boost::system::error_code code() const noexcept { return code_; }
   const std::string& detail() const noexcept { return detail_; }
   Symptom symptom() const noexcept { return symptom_; }
+  std::optional<Reason> reason() const noexcept { return reason_; }
   bool is(errc code) const noexcept { return code_ == make_error_code(code); }
-  Error in(std::string_view what) const;  // "what: detail"; code and symptom are kept
+  Error in(std::string_view what) const;  // "what: detail"; all else is kept
+  Error because(Reason reason) const;     // the same error with this reason
   std::string text() const;               // "detail [meaning of the code]"
   bool operator==(const Error&) const = default;
 
@@ -62,6 +68,7 @@ class Error {
   boost::system::error_code code_;
   std::string detail_;
   Symptom symptom_ = Symptom::unknown;
+  std::optional<Reason> reason_;
 };
 
 // Result::value() calls this if the result is an error. This is a bug in the caller, which must

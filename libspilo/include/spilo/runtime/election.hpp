@@ -86,6 +86,10 @@ class Election {
   // errc::invalid_argument: a listener is missing, or the ttl is outside the store's limits.
   Async<void> run();
   void stop();
+  // For many participants. Only one of them then watches the lock, and takes it as soon as it is
+  // free. The others read the store at least every 3 s, so `leader` is late and can omit a holder.
+  // Call it before run().
+  void wait_in_line() noexcept;
 
   // Whether we may act as the leader at this moment. No I/O.
   bool still_held() const noexcept;

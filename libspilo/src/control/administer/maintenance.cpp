@@ -22,7 +22,9 @@ std::optional<Report> write_pause(Cluster& cluster, const Picture& picture, bool
   if (wanted && run.stops_writes())
     return Report{Exit::refused,
                   "A pause would prolong the outage of the upgrade. To end that upgrade: "
-                  "`spiloctl upgrade --abort`"};
+                  "`spiloctl upgrade --abort`",
+                  {},
+                  Reason::upgrade_running};
   json::Value patch = json::Value::object();
   patch.set("pause", wanted ? json::Value(true) : json::Value());
   const auto refusal = patch_config(cluster, picture, patch);

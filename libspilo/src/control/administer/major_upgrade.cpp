@@ -62,7 +62,8 @@ std::string text_of_success(const Record& record) {
 
 UpgradeReport end_of_run(const Record& record) {
   const auto report = [&](Exit code, std::string text) {
-    return UpgradeReport{{code, std::move(text)}, record};
+    const auto reason = code == Exit::refused ? Reason::upgrade_refused : Reason::command_failed;
+    return UpgradeReport{{code, std::move(text), {}, reason}, record};
   };
   if (record.phase() == Phase::done) return report(Exit::done, text_of_success(record));
   if (record.phase() == Phase::checked) {
@@ -142,7 +143,9 @@ UpgradeReport MajorUpgrade::run(const ClusterView& before, bool only_check) {
              fmt::format("The upgrade to PostgreSQL {} has begun or ended already, and does not "
                          "keep {}",
                          to_,
-                         keep_.str())}};
+                         keep_.str()),
+             {},
+             Reason::too_late}};
   if (last.to == to_ && is_done) {
     tell_findings(last);
     return {{Exit::done, fmt::format("The cluster runs PostgreSQL {} already", to_)}, last};
@@ -190,7 +193,10 @@ UpgradeReport MajorUpgrade::begin_and_follow(const std::string& last_id, bool on
         return follow(record);
     }
     if (error.is(errc::conflict))
-      return {{Exit::refused, "Upgrade refused: " + with_indented_lines(error.detail())}};
+      return {{Exit::refused,
+               "Upgrade refused: " + with_indented_lines(error.detail()),
+               {},
+               Reason::upgrade_refused}};
     if (!is_final_refusal(error) && caller_.clock().now() + 1s < last_attempt) {
       caller_.run_until([] { return false; }, caller_.in(1s));
       continue;
@@ -278,8 +284,8 @@ Record require_upgrade(const Cluster& cluster, const ClusterView& view) {
   auto record = upgrade::parse_record(view.upgrade);
   if (record.runs()) return record;
   throw Stop(Exit::error,
-             fmt::format("No upgrade runs in cluster {}", cluster.name()),
-             Error(errc::not_found));
+             Reason::no_upgrade,
+             fmt::format("No upgrade runs in cluster {}", cluster.name()));
 }
 
 Report abort_upgrade(Cluster& cluster, const ClusterView& before) {
@@ -298,10 +304,11 @@ Report abort_upgrade(Cluster& cluster, const ClusterView& before) {
   if (ended.has_error()) {
     const auto error = ended.error();
     const bool too_late = error.is(errc::conflict) || error.is(errc::not_found);
+    const auto refusal = error.is(errc::conflict) ? Reason::too_late : Reason::no_upgrade;
     return {too_late ? Exit::refused : Exit::error,
             "The upgrade was not aborted: " + (too_late ? error.detail() : error.text()),
             "",
-            kind_of(error)};
+            too_late ? refusal : reason_of_store(error)};
   }
   if (ended->has_way_back())
     return {

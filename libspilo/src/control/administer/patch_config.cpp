@@ -99,14 +99,14 @@ void require_valid(const json::Value& before, const json::Value& after) {
   std::string text = "The configuration was not changed, because it would be wrong:";
   for (const auto& violation : violations)
     text += fmt::format("\n  {}: {}", violation.path, violation.message);
-  throw Stop(Exit::error, text, Error(errc::invalid_argument));
+  throw Stop(Exit::error, Reason::invalid_config, text);
 }
 
 void require_room(Cluster& cluster, const json::Value& document) {
   if (const auto problem = config_size_problem(document, cluster.store().store()); !problem.empty())
     throw Stop(Exit::error,
-               "The configuration was not changed, because it would be " + problem,
-               Error(errc::invalid_argument));
+               Reason::invalid_config,
+               "The configuration was not changed, because it would be " + problem);
 }
 
 std::vector<std::string> warnings_of_change(const json::Value& before, const json::Value& after) {
@@ -155,7 +155,9 @@ void replace_config(Cluster& cluster, const Picture& picture, const json::Value&
   const auto written = caller.wait(cluster.store().write(
       keys::config, json::dump(after), picture.view.config_version, std::nullopt, caller.in(10s)));
   if (written.has_error() && written.error().is(errc::conflict))
-    throw Stop(Exit::error, "Config modification aborted due to concurrent changes");
+    throw Stop(Exit::error,
+               Reason::concurrent_change,
+               "Config modification aborted due to concurrent changes");
   if (written.has_error())
     throw Stop(
         is_certain(written.error()) ? Exit::error : Exit::unknown,

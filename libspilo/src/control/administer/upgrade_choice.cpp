@@ -16,12 +16,15 @@ using upgrade::Phase;
 Report failure_of_choice(std::string_view what, const Error& error) {
   if (!is_certain(error))
     return {Exit::unknown,
-            fmt::format("The {} is not confirmed: {}. Repeat the command.", what, error.text())};
+            fmt::format("The {} is not confirmed: {}. Repeat the command.", what, error.text()),
+            "",
+            reason_of_store(error)};
   const bool refused = error.is(errc::conflict);
+  const auto other = error.is(errc::not_found) ? Reason::no_upgrade : reason_of_store(error);
   return {refused ? Exit::refused : Exit::error,
           fmt::format("No {}: {}", what, refused ? error.detail() : error.text()),
           "",
-          kind_of(error)};
+          refused ? Reason::upgrade_refused : other};
 }
 
 const Member* running_primary(const ClusterView& view) {
@@ -46,7 +49,7 @@ std::string loss_of_rollback(const ClusterView& view) {
   const auto record = upgrade::parse_record(view.upgrade);
   if (record.rolls_back() || record.phase() == Phase::rolled_back) return {};
   if (const auto why = upgrade::obstacle_of_rollback(record, view); !why.empty())
-    throw Stop(Exit::refused, "No rollback: " + why);
+    throw Stop(Exit::refused, Reason::upgrade_refused, "No rollback: " + why);
   return upgrade::loss_of_rollback(record, view);
 }
 

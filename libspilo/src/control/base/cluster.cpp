@@ -268,7 +268,7 @@ Async<Answer> Cluster::call(std::string api_url,
         former_login_, proof, *http_, caller_.clock().wall_now(), *url, request, deadline);
   if (response.has_error()) {
     if (changes && is_certain(response.error())) caller_.uncount_change();
-    co_return response.error();
+    co_return response.error().because(reason_of_member(response.error()));
   }
 
   Answer answer;
@@ -277,6 +277,7 @@ Async<Answer> Cluster::call(std::string api_url,
   answer.reason = response->header("X-Spilo-Reason");
   const auto code = parse_reply_code(response->header(reply_code_header));
   answer.code = code ? *code : code_of_uncoded(answer);
+  answer.cause = parse_reason(response->header(reply_error_header));
   if (withholds_password && answer.status == 401 && !login_.empty())
     answer.body =
         "this node knows no signatures, and --node sends a password only over verified HTTPS. Give "
@@ -339,6 +340,7 @@ void require_members(const Cluster& cluster, const ClusterView& view) {
   const bool known = view.initialize || view.config_version != dcs::Version{};
   throw Stop(
       Exit::error,
+      known ? Reason::member_unavailable : Reason::no_cluster,
       fmt::format("{} cluster doesn't have any members", cluster.name()),
       fmt::format(
           ": no node of it has reported to {}.\n{}",
@@ -387,6 +389,7 @@ const json::Value& require_config(const Cluster& cluster, const Picture& picture
   if (picture.view.config) return picture.view.config->document;
   if (picture.view.unusable_config.is_object()) return picture.view.unusable_config;
   throw Stop(Exit::error,
+             Reason::no_config,
              picture.view.config_version == dcs::Version{}
                  ? fmt::format("Cluster {} has no configuration in {}. Its first node writes it "
                                "when it bootstraps; are the name and the namespace right?",
@@ -399,7 +402,8 @@ const json::Value& require_config(const Cluster& cluster, const Picture& picture
 }
 
 Result<Answer> answer_of_member(Result<Answer> answer) {
-  if (answer.has_value() && answer->status == 421) return Error(errc::unavailable, answer->body);
+  if (answer.has_value() && answer->status == 421)
+    return Error(errc::unavailable, answer->body).because(Reason::member_unavailable);
   return answer;
 }
 
@@ -412,16 +416,20 @@ Exit exit_of_refusal(const Caller& caller, const Answer& answer) {
   return caller.refused(may_be_done(answer) ? Exit::unknown : Exit::refused);
 }
 
+Reason reason_of(const Answer& answer) {
+  const auto reason = answer.cause ? *answer.cause : reason_of_uncoded(answer);
+  if (reason == Reason::unsupported) return Reason::member_too_old;
+  // The other general reasons concern the HTTP request, and not the command.
+  return is_general(reason) && reason != Reason::invalid_argument ? Reason::conflict : reason;
+}
+
 Report refusal_of(Exit code, std::string text, const Answer& answer) {
-  Report out{code, std::move(text)};
-  if (answer.status == 401 || answer.status == 403) out.cause = errc::denied;
-  if (answer.status == 400 || answer.status == 422) out.cause = errc::invalid_argument;
-  if (answer.status == 421) out.cause = errc::unavailable;
+  Report out{code, std::move(text), {}, reason_of(answer)};
   if (answer.code == ReplyCode::needs_certificate)
     out.advice =
         "The node requires a client certificate. Give spiloctl one in the section `ctl`: certfile "
         "and keyfile.";
-  else if (out.cause == errc::denied)
+  else if (out.reason == Reason::member_denied)
     out.advice =
         "The node refuses this client. Set restapi.authentication on every node, and give spiloctl "
         "the same in the section `restapi` or `ctl`. A node without it admits only its own user "

@@ -29,6 +29,7 @@ struct Answer {
   std::string body;
   std::string reason;  // details of a refusal or failure; `body` may lack them
   ReplyCode code = ReplyCode::refused;
+  std::optional<Reason> cause;  // as the member has named it
   bool ok() const noexcept { return status == 200 || status == 202; }
 };
 
@@ -69,7 +70,7 @@ class Cluster {
 
   // Sends a request to a member's REST interface. `path` begins with a slash. If `member` is not
   // empty and another node has this address now, that node gets no change: the answer is 421. Errors
-  // are those of net::HttpClient.
+  // are those of net::HttpClient, with the reason of a member.
   Async<Answer> call(std::string api_url,
                      std::string method,
                      std::string path,
@@ -131,6 +132,8 @@ Exit exit_of_refusal(const Caller& caller, const Answer& answer);
 
 // The body of an answer in one line: without line breaks and HTML tags, cut to a readable length.
 std::string brief(const Answer& answer);
+// The reason of an answer that is no success.
+Reason reason_of(const Answer& answer);
 // Reports an answer that refuses a request. Adds advice if the status is 401 or 403.
 Report refusal_of(Exit code, std::string text, const Answer& answer);
 

@@ -15,7 +15,7 @@ Report unanswered(const std::string& action, const Member& member, const Error& 
                   error.text(),
                   certain ? ". Is its daemon running?"
                           : ". The request may still take effect: check with `spiloctl list`.");
-  return {certain ? Exit::error : Exit::unknown, std::move(text), {}, kind_of(error)};
+  return {certain ? Exit::error : Exit::unknown, std::move(text), {}, reason_of_member(error)};
 }
 
 Report declined(const Caller& caller,

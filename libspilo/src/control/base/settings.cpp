@@ -27,7 +27,7 @@ bool names_a_name_space(std::string_view url) {
         "\nThere is no configuration file. Name one with -c FILE (a node's own file will do), "
         "put it at ~/.config/spilo/spiloctl.yaml, give the store with -d URL, for example "
         "-d etcd3://10.0.0.1:2379, or look through one node with --node http://HOST:8008.";
-  throw Stop(Exit::error, text, Error(errc::invalid_argument));
+  throw Stop(Exit::error, Reason::invalid_config, text);
 }
 
 }  // namespace
@@ -40,7 +40,7 @@ Settings read_settings(const Sources& sources, const config::Environment& variab
   std::vector<std::string> files;
   if (!file.empty()) {
     if (const auto readable = config::check_config_file(file); !readable)
-      throw Stop(Exit::error, readable.error().detail(), readable.error());
+      throw Stop(Exit::error, reason_of(readable.error()), readable.error().detail());
     files.push_back(file);
   }
 

@@ -1,11 +1,10 @@
 // The ways in which a command ends. The values of Exit are the exit codes of spiloctl.
 #pragma once
 
-#include <optional>
 #include <string>
 #include <utility>
 
-#include "spilo/core/error.hpp"
+#include "core/reason.hpp"
 
 namespace spilo::control {
 
@@ -18,11 +17,6 @@ enum class Exit : int {
   unknown = 5,  // it may still be going on: look before trying again
 };
 
-inline errc kind_of(const Error& error) noexcept {
-  return error.code().category() == spilo_category() ? static_cast<errc>(error.code().value())
-                                                     : errc::unavailable;
-}
-
 // Ends a command early. It never leaves the library's public interface: spiloctl and spilo::Client
 // catch it.
 class Stop {
@@ -30,29 +24,31 @@ class Stop {
   // `advice` is printed after the message, but not with --compat: scripts might expect exactly
   // patronictl's messages.
   Stop(Exit code, std::string message, std::string advice = {})
-      : code_(code), message_(std::move(message)), advice_(std::move(advice)) {}
+      : Stop(code, Reason::conflict, std::move(message), std::move(advice)) {}
+  Stop(Exit code, Reason reason, std::string message, std::string advice = {})
+      : code_(code), message_(std::move(message)), advice_(std::move(advice)), reason_(reason) {}
+  // `cause` is an error of the store, or has its own reason.
   Stop(Exit code, std::string message, const Error& cause)
-      : code_(code), message_(std::move(message)), cause_(kind_of(cause)) {}
+      : Stop(code, reason_of_store(cause), std::move(message)) {}
   virtual ~Stop() = default;
   Exit code() const noexcept { return code_; }
   const std::string& message() const noexcept { return message_; }
   const std::string& advice() const noexcept { return advice_; }
-  // The kind of the error. Empty if the state of the cluster does not allow the command.
-  std::optional<errc> cause() const noexcept { return cause_; }
+  Reason reason() const noexcept { return reason_; }
 
  private:
   Exit code_;
   std::string message_;
   std::string advice_;
-  std::optional<errc> cause_;
+  Reason reason_;
 };
 
 // The end of a command that was sent to the cluster.
 struct Report {
   Exit code = Exit::done;
   std::string text = {};
-  std::string advice = {};         // for the user of spiloctl; often empty
-  std::optional<errc> cause = {};  // as Stop::cause()
+  std::string advice = {};           // for the user of spiloctl; often empty
+  Reason reason = Reason::conflict;  // unless the code is `done`
 };
 
 }  // namespace spilo::control

@@ -41,4 +41,21 @@ ReplyCode code_of_uncoded(const Answer& answer) {
   return unready ? ReplyCode::no_candidate : ReplyCode::refused;
 }
 
+Reason reason_of_uncoded(const Answer& answer) {
+  constexpr std::pair<std::string_view, Reason> sentences[] = {
+      {"leader name does not match", Reason::leader_mismatch},
+      {"target and source are the same", Reason::already_leader},
+      {"candidate does not exists", Reason::no_member},
+      {"does not have members except leader", Reason::no_candidate},
+      {" paused state", Reason::paused},
+      {"failed to write failover key into DCS", Reason::store_unavailable},
+      {"restart conditions are not satisfied", Reason::condition_unmet},
+      {"Another restart is already scheduled", Reason::already_scheduled},
+      {"I am the leader, can not reinitialize", Reason::member_leads},
+      {"Cluster has no leader, can not reinitialize", Reason::no_leader}};
+  for (const auto& [sentence, reason] : sentences)
+    if (mentions(answer, sentence)) return reason;
+  return reason_of_reply(answer.status, answer.code);
+}
+
 }  // namespace spilo::control

@@ -57,7 +57,9 @@ std::vector<std::string> examine_candidates(Cluster& cluster,
   if (!zone.empty()) {
     const auto chosen = candidate_in_zone(view, zone);
     if (chosen.name.empty())
-      throw Stop(Exit::error, fmt::format("Switchover is not possible: {}", chosen.refusal));
+      throw Stop(Exit::error,
+                 Reason::no_candidate,
+                 fmt::format("Switchover is not possible: {}", chosen.refusal));
     request.candidate = chosen.name.str();
     std::erase_if(members, [&](const Member* member) { return member->name != chosen.name; });
   }

@@ -39,6 +39,7 @@ HandoverReport arrived(const HandoverRequest& request, const std::string& now) {
     return out;
   }
   out.code = Exit::failed;
+  out.reason = Reason::other_leader;
   out.text = fmt::format("{} to \"{}\" instead of \"{}\"",
                          request.switchover ? "Switched over" : "Failed over",
                          now,
@@ -63,7 +64,10 @@ HandoverReport from_answer(Caller& caller, const HandoverRequest& request, const
   if (answer.ok()) {
     out.text = body;
     out.table = true;
-    if (answer.code == ReplyCode::other_leader) out.code = Exit::failed;
+    if (answer.code == ReplyCode::other_leader) {
+      out.code = Exit::failed;
+      out.reason = Reason::other_leader;
+    }
     return out;
   }
   const bool unknown = may_be_done(answer);
@@ -84,11 +88,12 @@ HandoverReport from_answer(Caller& caller, const HandoverRequest& request, const
 
 // Patroni would ignore `no_terminate`.
 void require_hold(Cluster& cluster, const ClusterView& view, const std::string& leader) {
-  if (const auto* member = view.member(NodeName(leader))) {
-    const auto status = status_in(ask_all(cluster, {*member}, "/patroni", 3s).front());
-    if (status.find_path("spilo.can_hold") != nullptr) return;
-  }
+  json::Value status;
+  if (const auto* member = view.member(NodeName(leader)))
+    status = status_in(ask_all(cluster, {*member}, "/patroni", 3s).front());
+  if (status.find_path("spilo.can_hold") != nullptr) return;
   throw Stop(Exit::refused,
+             status.is_null() ? Reason::member_unavailable : Reason::member_too_old,
              fmt::format("--no-terminate needs libspilo on the leader, but {} runs "
                          "another agent or does not answer. Nothing was changed.",
                          leader));
@@ -261,7 +266,8 @@ class Handover {
                       error.text(),
                       request_.action(),
                       cluster_.where(),
-                      seen.error().text()));
+                      seen.error().text()),
+          seen.error());
     const Picture now = seen.has_value() ? *seen : cluster_.load();
     if (!is_certain(error)) {
       // The node may have received the request. If the store shows an effect of it, do not repeat
@@ -358,7 +364,10 @@ HandoverReport hand_over(Cluster& cluster, const Picture& before, const Handover
   if (request.switchover && !request.at)
     if (const auto lost = logins_lost_by_switchover(cluster, before.view, request.candidate);
         !lost.empty())
-      return {{Exit::refused, fmt::format("Switchover refused: {}.", lost)}};
+      return {{Exit::refused,
+               fmt::format("Switchover refused: {}.", lost),
+               {},
+               Reason::login_mismatch}};
   Handover handover(cluster, request, before);
   HandoverReport outcome = handover.confirm(handover.run());
   if (outcome.code == Exit::unknown && !caller.compat() && !request.at && cluster.has_store()) {

@@ -27,17 +27,19 @@ std::vector<std::string> candidates_of(const ClusterView& view) {
 
 void require_no_upgrade(const ClusterView& view) {
   if (const auto why = upgrade::obstacle_of_handover(view); !why.empty())
-    throw Stop(Exit::error, why);
+    throw Stop(Exit::error, Reason::upgrade_running, why);
 }
 
 void require_leader(Cluster& cluster, const ClusterView& view) {
   if (!leader_without_lock(cluster, view).empty())
     throw Stop(Exit::error,
+               Reason::no_leader,
                "This cluster has no leader",
                " in the store, but its primary still runs. Repeat the switchover when the agent of "
                "that primary holds the lock again. `spiloctl why` tells more.");
   if (holder(view).empty())
     throw Stop(Exit::error,
+               Reason::no_leader,
                "This cluster has no leader",
                ". To promote a member nevertheless, use `spiloctl failover --candidate NAME`.");
 }
@@ -46,6 +48,7 @@ void require_leader_is(const Cluster& cluster, const ClusterView& view, const st
   const auto current = holder(view);
   if (name != current)
     throw Stop(Exit::error,
+               Reason::leader_mismatch,
                fmt::format("Member {} is not the leader of cluster {}", name, cluster.name()),
                fmt::format(": {} is.", current.empty() ? "no member" : current));
 }
@@ -53,9 +56,11 @@ void require_leader_is(const Cluster& cluster, const ClusterView& view, const st
 std::vector<std::string> require_candidates(const ClusterView& view,
                                             const HandoverRequest& request) {
   auto names = candidates_of(view);
+  const bool leads = !request.candidate.empty() && request.candidate == request.leader;
   if (names.empty())
     throw Stop(
         Exit::error,
+        leads ? Reason::already_leader : Reason::no_candidate,
         fmt::format("No candidates found to {} to", request.action()),
         ". Every other member is missing or tagged nofailover. To use one, remove the tag from "
         "its file and run `spiloctl reload`.");
@@ -77,16 +82,19 @@ void check_candidate(Cluster& cluster, const ClusterView& view, const HandoverRe
     // refusal.
     if (view.config && view.config->pause && !cluster.caller().compat())
       throw Stop(Exit::error,
+                 Reason::paused,
                  "Switchover is possible only to a specific candidate in a paused state");
     return;
   }
   if (request.candidate == request.leader)
     throw Stop(
         Exit::error,
+        Reason::already_leader,
         fmt::format(
             "Member {} is already the leader of cluster {}", request.candidate, cluster.name()));
   if (std::find(names.begin(), names.end(), request.candidate) == names.end())
     throw Stop(Exit::error,
+               Reason::no_candidate,
                fmt::format("Member {} does not exist in cluster {} or is tagged as nofailover",
                            request.candidate,
                            cluster.name()),
@@ -98,7 +106,7 @@ void check_time(const Caller& caller,
                 WallTime at,
                 const std::string& text) {
   if (view.config && view.config->pause)
-    throw Stop(Exit::error, "Can't schedule switchover in the paused state");
+    throw Stop(Exit::error, Reason::paused, "Can't schedule switchover in the paused state");
   if (at <= caller.clock().wall_now() && !caller.compat())
     throw Stop(Exit::error, fmt::format("Cannot schedule switchover in the past ({})", text));
 }

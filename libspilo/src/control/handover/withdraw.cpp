@@ -64,7 +64,9 @@ std::optional<Report> nothing_to_withdraw(Cluster& cluster, const ClusterView& v
         fmt::format(
             "Failed: {} already hands over, and this can't be withdrawn any more. `spiloctl list` "
             "shows the new leader in a moment.",
-            view.leader->holder.str())};
+            view.leader->holder.str()),
+        {},
+        Reason::too_late};
   }
   return std::nullopt;
 }

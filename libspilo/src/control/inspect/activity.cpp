@@ -22,6 +22,12 @@ std::string why_no_list(const Result<Answer>& answer) {
   return brief(*answer) + (advice.empty() ? "" : ". " + advice);
 }
 
+Reason reason_of_no_list(const Result<Answer>& answer) {
+  if (answer.has_error()) return reason_of_member(answer.error());
+  if (status_in(answer).find("patroni") != nullptr) return Reason::member_too_old;
+  return reason_of(*answer) == Reason::member_denied ? Reason::member_denied : Reason::unavailable;
+}
+
 void keep_blocked(json::Array& rows) {
   json::Array involved;
   for (const auto& row : rows)
@@ -61,12 +67,14 @@ Sessions ask_sessions(Cluster& cluster, const std::vector<Member>& members, bool
   const auto answers = ask_all(cluster, members, "/backends", 12s);
   Sessions out;
   bool answered = false;
+  auto reason = Reason::member_unavailable;
   for (std::size_t i = 0; i < members.size(); ++i) {
     const auto& name = members[i].name.str();
     auto document = status_in(answers[i]);
     auto* rows = document.find("backends");
     if (rows == nullptr || !rows->is_array()) {
       out.notes.push_back(fmt::format("{} tells no sessions: {}", name, why_no_list(answers[i])));
+      reason = reason_of_no_list(answers[i]);
       continue;
     }
 
@@ -78,7 +86,7 @@ Sessions ask_sessions(Cluster& cluster, const std::vector<Member>& members, bool
     for (auto& row : *rows->as_array()) out.rows.push_back(std::move(row.set("member", name)));
   }
   if (answered) return out;
-  throw Stop(Exit::error, fmt::format("{}", fmt::join(out.notes, "\n")), Error(errc::unavailable));
+  throw Stop(Exit::error, reason, fmt::format("{}", fmt::join(out.notes, "\n")));
 }
 
 }  // namespace spilo::control

@@ -99,6 +99,7 @@ class LockRun {
   }
 
   Exit run(std::optional<Duration> patience) {
+    election_.wait_in_line();
     campaign_ = caller_.start(election_.run());
     await_lock(patience);
     if (token_ != 0 && interrupted_by_ == 0) return run_command();

@@ -31,6 +31,7 @@ Report remove_member(Cluster& cluster, const ClusterView& view, const std::strin
   if (name.empty()) throw Stop(Exit::usage, "Which member is to be removed?");
   if (leader == nullptr)
     throw Stop(Exit::error,
+               Reason::no_leader,
                fmt::format("No member leads, and {} may have the newest commits. `spiloctl why` "
                            "tells how to get a leader; remove the member after that.",
                            name));
@@ -49,7 +50,7 @@ Report remove_member(Cluster& cluster, const ClusterView& view, const std::strin
   const auto text =
       answer->status == 501 ? "the leader needs libspilo 0.5.0 or later for this" : brief(*answer);
   auto report = refusal_of(exit_of_refusal(cluster.caller(), *answer), "Failed: " + text, *answer);
-  if (answer->status == 404) report.cause = errc::not_found;
+  if (answer->status == 404) report.reason = Reason::no_member;
   return report;
 }
 

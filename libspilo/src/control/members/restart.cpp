@@ -112,7 +112,7 @@ std::optional<Result<Answer>> post_when_settled(Cluster& cluster,
 
 void schedule_restart(RestartPlan& plan, const ClusterView& view, WallTime at) {
   if (view.config && view.config->pause)
-    throw Stop(Exit::error, "Can't schedule restart in the paused state");
+    throw Stop(Exit::error, Reason::paused, "Can't schedule restart in the paused state");
   plan.body.set("schedule", codec::dump_wall_time(at));
   plan.scheduled = true;
 }
@@ -141,7 +141,10 @@ Report restart_member(Cluster& cluster,
   }
   if (!plan.scheduled && !caller.compat())
     if (const auto lost = logins_lost_by_restart(cluster, view, member); !lost.empty())
-      return {Exit::refused, fmt::format("{} was not restarted: {}.", member.name.str(), lost)};
+      return {Exit::refused,
+              fmt::format("{} was not restarted: {}.", member.name.str(), lost),
+              {},
+              Reason::login_mismatch};
 
   PhaseWatch watch(cluster, {member}, PhaseWatch::Shows::everything);
   const bool follows = !caller.compat() && !plan.scheduled && !plan.no_wait;

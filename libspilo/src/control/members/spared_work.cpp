@@ -31,6 +31,7 @@ void SparedWork::schedule(const Member& member) {
   look(member);
   if (before_ || patience_.spares != Spares::all) return;
   throw Stop(Exit::refused,
+             Reason::member_too_old,
              fmt::format("--no-terminate needs libspilo 0.5 or later on {}, but that member runs "
                          "another agent, refuses this client or does not answer.",
                          member.name.str()));
@@ -51,6 +52,7 @@ bool SparedWork::await(const Member& member) {
     const TimePoint now = caller.clock().now();
     if (now >= until)
       throw Stop(Exit::refused,
+                 Reason::running_work,
                  fmt::format("{} was not stopped, because that would terminate {}. Repeat the "
                              "command later, or with a longer --wait.",
                              member.name.str(),
@@ -93,7 +95,7 @@ Report SparedWork::around(const Member& member, const std::function<Report()>& s
     try {
       await(member);
     } catch (const Stop& refusal) {
-      return {refusal.code(), refusal.message()};
+      return {refusal.code(), refusal.message(), {}, refusal.reason()};
     }
     auto outcome = stop();
     if (!must_repeat(member, outcome)) return outcome;

@@ -106,7 +106,9 @@ class RollingRestart {
 
   void observe() {
     auto picture = caller_.wait(cluster_.read(caller_.in(to_read_a_cluster)));
+    unread_.reset();
     if (picture.has_error()) {
+      unread_ = picture.error();
       now_.obstacle = fmt::format("{} can't be read: {}", cluster_.where(), picture.error().text());
       return;
     }
@@ -197,7 +199,7 @@ class RollingRestart {
     if (work_.must_repeat(*member, report)) return std::nullopt;
     return report;
   } catch (const Stop& stop) {
-    return Report{stop.code(), stop.message() + stop.advice(), {}, stop.cause()};
+    return Report{stop.code(), stop.message() + stop.advice(), {}, stop.reason()};
   }
 
   Report carry_out(const Step& step) {
@@ -230,8 +232,17 @@ class RollingRestart {
     caller_.phase(decision, *caller_.phases_since);
   }
 
+  Reason reason_of_delay() const {
+    const auto& view = picture_.view;
+    if (upgrade::parse_record(view.upgrade).runs()) return Reason::upgrade_running;
+    if (view.config && view.config->pause) return Reason::paused;
+    if (view.failover.requested()) return Reason::busy;
+    return view.leader ? Reason::degraded : Reason::no_leader;
+  }
+
   Report refusal(const Step& step) const {
     Report out{Exit::error, step.reason + "."};
+    if (is_delay(step)) out.reason = unread_ ? reason_of_store(*unread_) : reason_of_delay();
     if (is_delay(step) && !step.member.empty())
       out.advice = fmt::format(
           "`spiloctl why` shows the cause. To go on without a replica, name the other members: "
@@ -272,6 +283,7 @@ class RollingRestart {
   const RollingRequest& request_;
   const int older_than_;
   Picture picture_;
+  std::optional<Error> unread_;  // why the last read of the store has failed
   SparedWork work_{cluster_, request_.patience};
   rolling::Observation now_;
   rolling::Progress progress_;

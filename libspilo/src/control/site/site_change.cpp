@@ -229,7 +229,9 @@ const Member& check_order(const ClusterView& view, const SiteOrder& order) {
   const Goal& goal = order.goal;
   const auto* leader = leader_of(view);
   if (leader == nullptr)
-    throw Stop(Exit::error, fmt::format("Cluster has no leader, {} is not possible", goal.noun));
+    throw Stop(Exit::error,
+               Reason::no_leader,
+               fmt::format("Cluster has no leader, {} is not possible", goal.noun));
   // If the leader cannot follow the configured external server, it remains a primary although
   // `standby_cluster` is set. Then allow another demotion, and also a promotion, which removes the
   // setting.
@@ -238,7 +240,7 @@ const Member& check_order(const ClusterView& view, const SiteOrder& order) {
   // A standby cluster may have kept commits that the external server lacks. So with --discard,
   // allow another demotion, which removes these commits.
   if (goal.standby ? follows && !order.discards : !follows && !configured)
-    throw Stop(Exit::error, "Cluster is already in the required state");
+    throw Stop(Exit::error, Reason::already_done, "Cluster is already in the required state");
   return *leader;
 }
 

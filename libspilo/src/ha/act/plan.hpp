@@ -29,9 +29,14 @@ class Plan : public Draft, public Inquiry {
   void reply(std::uint64_t to, int status, std::string text) {
     reply(to, status, std::move(text), code_of_status(status));
   }
-  void reply(std::uint64_t to, int status, std::string text, ReplyCode code) {
+  void reply(std::uint64_t to,
+             int status,
+             std::string text,
+             ReplyCode code,
+             std::optional<Reason> cause = {}) {
     answered.insert(to);
-    emit(Reply{.request = to, .status = status, .text = std::move(text), .code = code});
+    emit(Reply{
+        .request = to, .status = status, .text = std::move(text), .code = code, .cause = cause});
   }
   // The operator's request with this version is not served again, and the leader deletes it.
   void settle_request(dcs::Version version) { memory.served_request = version; }

@@ -2,6 +2,7 @@
 #include <charconv>
 
 #include "rules/rules.hpp"
+#include "spilo/expected.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -39,7 +40,8 @@ std::optional<Refusal> keeps_data(const Situation& s, const OperatorRequest& req
     return Refusal{
         503,
         "this standby cluster may have commits that the external server lacks. To delete "
-        "them, repeat the command with --force"};
+        "them, repeat the command with --force",
+        Reason::data_loss};
   if (!s.leader_other || s.node == nullptr || !s.is_initialized()) return {};
   if (is_ahead_of_standby_leader(s))
     return Refusal{
@@ -47,33 +49,40 @@ std::optional<Refusal> keeps_data(const Situation& s, const OperatorRequest& req
         fmt::format(
             "this member has more WAL than the standby leader {} has reported. If the other site "
             "is lost, that WAL may exist only here. To delete it, repeat the command with --force",
-            s.cluster->leader->holder.str())};
+            s.cluster->leader->holder.str()),
+        Reason::data_loss};
   const bool follows = s.node->streaming && !s.mem.own_history;
   if (!follows && data::parted_before_loss(s))
     return Refusal{
         503,
         fmt::format("the store has lost everything once, and this member may have data that {} "
                     "lacks. To delete these data, repeat the command with --force",
-                    s.cluster->leader->holder.str())};
+                    s.cluster->leader->holder.str()),
+        Reason::data_loss};
   return {};
 }
 
 std::optional<Refusal> refusal_of_restart(const Situation& s, const OperatorRequest& request) {
-  if (!restart_matches(s, request)) return Refusal{503, "restart conditions are not satisfied"};
-  if (s.mem.handover) return Refusal{503, "switchover already in progress"};
+  if (!restart_matches(s, request))
+    return Refusal{503, "restart conditions are not satisfied", Reason::condition_unmet};
+  if (s.mem.handover) return Refusal{503, "switchover already in progress", Reason::busy};
   // A restart removes recovery.signal, and the restore_command and target in postgresql.auto.conf.
   if (!s.node->down() && s.node->recovers_backup && !s.leader_other)
     return Refusal{503,
                    "PostgreSQL recovers a backup. Wait for the end of this recovery, or restart "
-                   "PostgreSQL with pg_ctl"};
+                   "PostgreSQL with pg_ctl",
+                   Reason::busy};
   if (!s.node->down()) return {};
-  if (!s.paused) return Refusal{503, "PostgreSQL is not running, there is nothing to restart"};
+  if (!s.paused)
+    return Refusal{
+        503, "PostgreSQL is not running, there is nothing to restart", Reason::server_stopped};
   // In a pause, start a stopped server only if it is a replica of the leader. An old primary might
   // have commits that exist nowhere else, and following the leader would remove them.
   if (!server::leader_of(s).conn_url.empty() && s.is_initialized() && s.is_replica()) return {};
   return Refusal{503,
                  "PostgreSQL is not running, and while the cluster is paused only a replica of a "
-                 "leader is started: resume the cluster"};
+                 "leader is started: resume the cluster",
+                 Reason::paused};
 }
 
 // The client of a reinitialization gets its answer when this standby begins to leave `sync`. So
@@ -89,7 +98,11 @@ void note_refused_copy(Plan& plan, const std::string& why) {
 bool schedule_restart(Plan& plan, const OperatorRequest& request) {
   if (!request.schedule || *request.schedule <= plan.f.wall) return false;
   if (plan.mem.scheduled_restart) {
-    plan.reply(request.id, 409, "Another restart is already scheduled");
+    plan.reply(request.id,
+               409,
+               "Another restart is already scheduled",
+               ReplyCode::refused,
+               Reason::already_scheduled);
   } else {
     plan.memory.scheduled_restart = request;
     plan.memory.scheduled_restart->id = 0;
@@ -153,7 +166,7 @@ bool forces_copy(const OperatorRequest& request) {
 }
 
 std::optional<Refusal> refusal(const Situation& s, const OperatorRequest& request) {
-  if (s.f.stop_requested) return Refusal{503, "the agent is stopping"};
+  if (s.f.stop_requested) return Refusal{503, "the agent is stopping", Reason::member_unavailable};
   // Check this before the running task: spiloctl offers to cancel it, and then sends `force`.
   if (auto kept = keeps_data(s, request)) return kept;
   // A running reload takes only a moment, so the request is served after it.
@@ -162,19 +175,22 @@ std::optional<Refusal> refusal(const Situation& s, const OperatorRequest& reques
                    fmt::format("{} already in progress",
                                s.mem.serving ? std::string_view(verb(s.mem.serving->kind))
                                              : to_text(s.f.task->task.kind)),
+                   Reason::busy,
                    ReplyCode::busy};
   if (s.may_lead_next())
     return Refusal{503,
                    fmt::format("switchover already in progress. To withdraw it: `spiloctl flush {} "
                                "switchover`",
-                               s.id.scope.str())};
+                               s.id.scope.str()),
+                   Reason::busy};
   if (request.kind == RequestKind::restart) return refusal_of_restart(s, request);
   if (s.lock_mine && copies_outside(s, request.force)) return {};
-  if (s.lock_mine) return Refusal{503, "I am the leader, can not reinitialize"};
+  if (s.lock_mine)
+    return Refusal{503, "I am the leader, can not reinitialize", Reason::member_leads};
   if (s.cluster == nullptr || !s.cluster->leader)
-    return Refusal{503, "Cluster has no leader, can not reinitialize"};
+    return Refusal{503, "Cluster has no leader, can not reinitialize", Reason::no_leader};
   if (server::leader_of(s).conn_url.empty())
-    return Refusal{503, "The leader has no member key, can not reinitialize"};
+    return Refusal{503, "The leader has no member key, can not reinitialize", Reason::no_leader};
   return {};
 }
 
@@ -198,7 +214,7 @@ void serve_requests(Plan& plan) {
       continue;
     } else if (auto why = refusal(plan, request)) {
       if (request.kind == RequestKind::reinitialize) note_refused_copy(plan, why->text);
-      plan.reply(request.id, why->status, std::move(why->text), why->code);
+      plan.reply(request.id, why->status, std::move(why->text), why->code, why->cause);
     } else if (plan.mem.serving && plan.f.task && forces_copy(request)) {
       continue;  // it replaces the request that is served now
     } else if (plan.mem.serving) {

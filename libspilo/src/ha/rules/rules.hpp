@@ -25,6 +25,7 @@ struct RuleEntry {
 struct Refusal {
   int status;
   std::string text;
+  std::optional<Reason> cause = {};
   ReplyCode code = ReplyCode::refused;
 };
 

@@ -9,16 +9,28 @@
 #include <limits>
 #include <random>
 
+#include "core/reason.hpp"
 #include "dcs_conformance_bench.hpp"
 #include "runtime/with_deadline.hpp"
 
 namespace spilo::testing::dcs_conformance {
 
+// Programs get the same reason from each store that can't answer.
+static void expect_outage(const Error& error, std::string_view what) {
+  const auto reason = reason_of_store(error);
+  expect(reason == Reason::store_unavailable,
+         fmt::format("{}: expected store_unavailable, got {}: {}",
+                     what,
+                     spilo::to_text(reason),
+                     error.text()));
+  expect(!error.detail().empty(), fmt::format("{}: the error has no text", what));
+}
+
 // If the server can't answer, the only allowed error of a read is that there was no answer.
 void expect_silence(const Error& error, std::string_view what) {
   expect(error.is(errc::unavailable) || error.is(errc::timed_out),
          fmt::format("{}: expected unavailable or timed_out, got: {}", what, error.text()));
-  expect(!error.detail().empty(), fmt::format("{}: the error has no text", what));
+  expect_outage(error, what);
 }
 
 // The error of a write is allowed to say that the write was not done, or that this is unknown. It
@@ -26,7 +38,7 @@ void expect_silence(const Error& error, std::string_view what) {
 void expect_unknown(const Error& error, std::string_view what) {
   expect(error.is(errc::unavailable) || error.is(errc::ambiguous) || error.is(errc::timed_out),
          fmt::format("{}: expected unavailable or ambiguous, got: {}", what, error.text()));
-  expect(!error.detail().empty(), fmt::format("{}: the error has no text", what));
+  expect_outage(error, what);
 }
 
 awaitable<Snapshot> read_again(Bench& b, Store& store) {
