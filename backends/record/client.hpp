@@ -223,7 +223,7 @@ Async<std::shared_ptr<const Copy>> Client<Copy>::fetch_passively(TimePoint deadl
   }
 
   // This machine's clock may be ahead. A running client renews its session within half of its ttl.
-  auto patience = (deadline - clock.now()) * 3 / 4;
+  auto patience = (deadline - clock.now()) / 4 * 3;
   for (const auto& one : first.sessions) patience = std::min(patience, one.second.ttl * 11 / 20);
   for (const auto until = clock.now() + patience; clock.now() < until;) {
     const bool slept = co_await sleep_until(clock, std::min(until, clock.now() + 500ms));
