@@ -48,7 +48,7 @@ func TestEachReasonOfTheManualHasAConstant(t *testing.T) {
 		}
 		return out
 	}
-	documented := names("manual/reference/errors.md", "(?m)^\\| `(\\w+)` \\|")
+	documented := names("manual/reference/errors.md", "(?m)^\\| `(\\w+)` \\| `\\w+` \\|")
 	for code := spilo.ErrNotFound; code <= spilo.ErrCommandFailed; code++ {
 		delete(documented, code.Error())
 	}
