@@ -16,7 +16,7 @@ as_user touch "$WORK/n2.log" # the agent of the tests writes it
 export PKG_CONFIG_PATH=$2 GOCACHE=${GOCACHE:-$WORK/cache} GOPATH=$WORK/go GOPROXY=off CGO_ENABLED=1
 export GOFLAGS="-buildvcs=false ${3:-}" SPILO_GUARD_PATH=$BIN/spilo-guard
 examples=("$top"/examples/embedding/go_{supervisor,reconciler})
-for module in "$top/libspilo/go" "$here" "${examples[@]}"; do
+for module in "$top"/{libspilo,tests}/go "${examples[@]}"; do
   check "gofmt changes nothing in ${module#"$top/"}" test -z "$(gofmt -l "$module" 2>&1)"
   need "go vet finds nothing there" env -C "$module" go vet
 done
@@ -59,13 +59,16 @@ check "PostgreSQL has kept running" test "$(postmaster n2)" = "$server"
 need "n1 streams" soon replicas_stream
 node_kill n2 TERM
 need "the supervisor ends well at SIGTERM" wait "${SPILOD[n2]}"
-check "it has seen the end" test "$(tail -n 2 events)" = $'demotion: the agent stops\nrole: none'
+# A server that answers late loses its role before the demotion.
+check "it has seen the end" \
+  test "$(tail -n 2 events | sort)" = $'demotion: the agent stops\nrole: none'
 check "the log goes through Go" grep -qF '[INFO] ' n2.log
 check "and not to standard error" test -z "$(grep -v '\[[A-Z]*\] ' n2.log)"
 check "PostgreSQL has stopped" test ! -e n2/data/postmaster.pid
 need "n1 takes over" soon leader_is n1
 
 supervise
+disown # cluster_destroy ends it
 need "the reconciler moves the primary back when n2 streams" soon moved 2
 check "with its table" sql n2 "table precious"
 kill "$WRITER_PID"
