@@ -62,16 +62,16 @@ run_root() {
   # The user's plug-in would run in root's process.
   as_user mkdir -m 755 "$WORK/stores"
   as_user cp /bin/true "$WORK/stores/own.so"
-  sed 's/^sqlite:/own:/' "$WORK/n1.yml" | as_user tee "$WORK/own.yml" >/dev/null
+  sed 's/^sqlite:/store_plugin: own\nown:/' "$WORK/n1.yml" | as_user tee "$WORK/own.yml" >/dev/null
   SPILO_STORE_PATH=$WORK/stores check "nor loads the user's plug-in" refuses "belongs to another user" "$WORK/own.yml" postgres
 
   # The agent logs in by peer authentication, and copies nothing of root's into a script.
-  as_user tee "$WORK/callback" >/dev/null <<<$'#!/bin/sh\n(id -G; pwd; env) >"$0.new"; mv "$0.new" "$0.out"'
+  as_user tee "$WORK/callback" >/dev/null <<<$'#!/bin/sh\n(id -G; pwd; env) >"$0.new"; mv "$0.new" "$0.out"; exit 3'
   chmod 755 "$WORK/callback"
   sed -i -e 's/local all all scram-sha-256/local all all peer/; /- host all all/d' \
     -e "s|^postgresql:|&\n  use_unix_socket: true\n  callbacks: {on_start: $WORK/callback, on_role_change: $WORK/callback}|" "$WORK/n1.yml"
   echo "log: {dir: $WORK/n1}" >>"$WORK/n1.yml"
-  start_as_init n1
+  IGNORE_CHILDREN=1 start_as_init n1
   need "n1 leads" soon leads n1
   need "its callback script runs" soon test -e "$WORK/callback.out"
 
@@ -85,7 +85,8 @@ run_root() {
   check "the script has the user's groups, and not root's directory" test "$(head -n 2 "$WORK/callback.out" | xargs)" = "$(id -G postgres) /"
   check "it has the user's home" grep -qx "HOME=$(getent passwd postgres | cut -d : -f 6)" "$WORK/callback.out"
   check "and the kept variable" grep -qx KEPT_NAME=kept "$WORK/callback.out"
-  check "but no secret of root" lacks SECRET "$WORK/callback.out"
+  check "the log has its exit status" soon grep -q "ended with exit status 3" "$WORK/n1/patroni.log"
+  check "the script gets no secret of root" lacks SECRET "$WORK/callback.out"
   check "all files belong to the user" test -z "$(find "$WORK/n1" "$WORK"/*.db* ! -user postgres)"
 
   server=$(postmaster n1)
@@ -141,7 +142,7 @@ run_update() {
   check "after the guard has killed the primary" test -z "$(server_pids n1)"
   check "clients commit again" commits
   writer_stop
-  check "no commit is lost" grep '"missing": 0' <<<"$(writer_report "$began" --json)"
+  check "no commit is lost" grep -q '"missing": 0' <<<"$(writer_report "$began" --json)"
   replace_binary n1 follows n1 "$LEADER"
 }
 

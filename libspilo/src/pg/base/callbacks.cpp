@@ -1,9 +1,9 @@
 #include "base/callbacks.hpp"
 
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/script_hint.hpp"
+#include "base/start_program.hpp"
 #include "pg/base/command.hpp"
 
 namespace spilo::pg {
@@ -27,25 +27,27 @@ void Callbacks::run(const std::string& command_line,
   Command command;
   command.argv = *words;
   command.arg(action).arg(role).arg(scope.str());
-  const auto started = start_program(command, STDERR_FILENO);  // its output goes to our log
+  auto started = start_child(command, STDERR_FILENO);  // its output goes to our log
   if (started.has_error()) {
     log_.warning("callback {}: {}", action, started.error().text());
     return;
   }
-  program->pid = *started;
+  const auto child = std::make_shared<Child>(std::move(*started));
+  program->pid = child->pid;
   program->watch.watch(
-      executor_, *started, [weak = std::weak_ptr(program), log = log_, action, command](pid_t pid) {
+      executor_,
+      child->pid,
+      [weak = std::weak_ptr(program), log = log_, action, command, child](pid_t pid) {
         const auto ended = weak.lock();
-        int status = 0;
-        ::waitpid(pid, &status, WNOHANG);
+        const auto status = reap(pid, child->reported ? child->end.get() : -1);
         if (!ended || ended->pid != pid) return;
         ended->pid = 0;
         ended->watch.stop();
-        if (status == 0) return;
+        if (status.has_error() || *status == 0) return;
         const auto hint = script_hint(command);
         log.warning("callback {} ended with {}{}{}",
                     action,
-                    Outcome(status, {}).how(),
+                    Outcome(*status, {}).how(),
                     hint.empty() ? "" : ": ",
                     hint);
       });

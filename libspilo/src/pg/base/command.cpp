@@ -169,17 +169,10 @@ std::vector<ProcessLine> tree_of(pid_t leader) {
   return tree;
 }
 
-// A program of run_program().
-struct Child {
-  pid_t pid = 0;
-  FileDescriptor end;     // becomes readable when the program has ended
-  bool reported = false;  // `end` is a pipe, from which the status can be read
-};
-
 // The program is the child of a shell, so that no wait() of this process can take its status.
 Result<Child> start_under_shell(Command command, int output) {
   std::array<int, 2> ends{};
-  if (::pipe2(ends.data(), O_CLOEXEC) != 0)
+  if (::pipe2(ends.data(), O_CLOEXEC | O_NONBLOCK) != 0)
     return Error(errc::command_failed, fmt::format("pipe: {}", std::strerror(errno)));
   FileDescriptor read_end(ends[0]);
   const FileDescriptor write_end(ends[1]);
@@ -189,6 +182,8 @@ Result<Child> start_under_shell(Command command, int output) {
   if (started.has_error()) return started.error();
   return Child{*started, std::move(read_end), true};
 }
+
+}  // namespace
 
 Result<Child> start_child(const Command& command, int output) {
   if (host_may_reap()) return start_under_shell(command, output);
@@ -205,8 +200,6 @@ Result<Child> start_child(const Command& command, int output) {
                fmt::format("watch {}: {}", command.argv.at(0), std::strerror(problem)));
 }
 
-// Reaps a child that has ended, and returns the program's status in the form of waitpid(). `report`
-// is the pipe of its shell, or -1.
 Result<int> reap(pid_t pid, int report) {
   int status = 0;
   pid_t reaped = 0;
@@ -224,8 +217,6 @@ Result<int> reap(pid_t pid, int report) {
   const int signal = code - 128;
   return signal > 0 && signal < NSIG ? signal : W_EXITCODE(code, 0);
 }
-
-}  // namespace
 
 void hide_libpq_variables() {
   auto& hidden = hidden_variables();
