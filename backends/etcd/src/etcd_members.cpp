@@ -441,8 +441,10 @@ Async<Answer> Members::call(
     const bool one = first.empty() || first == last.detail();
     if (one && advice.empty()) return attempts.outcome(last);
     const auto before = one ? std::string() : "; before that: " + first;
-    return attempts.outcome(
-        Error(last.code(), fmt::format("{}{}{}", last.detail(), before, advice), last.symptom()));
+    const auto text = fmt::format("{}{}{}", last.detail(), before, advice);
+    return attempts.outcome(last.is(errc::unavailable)
+                                ? Error(errc::unavailable, text, last.symptom())
+                                : Error(last.code(), text));
   };
   auto pauses = backoff();
   bool replaced = false;
