@@ -1,5 +1,7 @@
 """Operates a real cluster. cluster_test.sh runs its node n1, and has written the file of n2."""
 
+import dataclasses
+import json
 import logging
 import os
 import threading
@@ -66,6 +68,9 @@ class ClusterTest(Case):
         self.assertIn(f"listen: {n2.host}:{n2.port}", self.text)
         self.assertEqual(n2.tags, {"zone": "zürich", "empty": ""})
         self.assertEqual((self.agent.may_write(), self.agent.token()), (False, None))
+        until(lambda: self.agent.status().lag == 0)
+        status = self.agent.status()
+        self.assertEqual((status.role, status.leader), (spilo.Role.REPLICA, "n1"))
 
         self.assertEqual((self.client.cluster, self.client.clusters()), ("demo", ("demo", "other")))
         versions = [(name, spilo.__version__, None) for name in ("n1", "n2")]
@@ -100,6 +105,9 @@ class ClusterTest(Case):
         self.client.schedule_switchover(at, "n2", leader="n1")
         expected = spilo.ScheduledSwitchover(at=at, candidate="n2")
         self.assertEqual(self.client.state().scheduled_switchover, expected)
+        written = json.loads(json.dumps(dataclasses.asdict(self.client.state())))
+        self.assertEqual(written["leader"]["role"], "leader")
+        self.assertEqual(datetime.fromisoformat(written["scheduled_switchover"]["at"]["iso"]), at)
         self.client.flush_switchover()
         self.assertIsNone(self.client.state().scheduled_switchover)
 

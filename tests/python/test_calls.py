@@ -11,6 +11,7 @@ from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import spilo
 from support import Case, ctrl_c, run_python, waits_in
@@ -58,7 +59,7 @@ class ErrorTest(Case):
                 with self.subTest(argument), self.assertRaisesRegex(TypeError, "from_file"):
                     kind(argument)
 
-    def test_an_agent_names_a_missing_system_call(self) -> None:
+    def node_text(self) -> str:
         node = {
             "scope": "demo",
             "name": "n1",
@@ -70,7 +71,18 @@ class ErrorTest(Case):
                 "authentication": {"replication": {"username": "replicator"}},
             },
         }
-        start = f"import spilo; spilo.Agent.from_text({json.dumps(node)!r}).start()"
+        return json.dumps(node)
+
+    def test_an_agent_that_does_not_run(self) -> None:
+        with self.assertRaisesRegex(spilo.InvalidArgumentError, "no-such-user"):
+            spilo.Agent.from_text(self.node_text(), user="no-such-user", keep=["WALG_*"])
+        with spilo.Agent.from_text(self.node_text()) as agent:
+            status = agent.status()
+            self.assertEqual((status.server, status.lag), (spilo.ServerState.UNKNOWN, None))
+            self.assertRaises(spilo.ConflictError, agent.detach)
+
+    def test_an_agent_names_a_missing_system_call(self) -> None:
+        start = f"import spilo; spilo.Agent.from_text({self.node_text()!r}).start()"
         without = (Path(__file__).parent.parent / "support/without_call.py").read_text()
         said = run_python(without, "pidfd_open", "ENOSYS", sys.executable, "-c", start).stderr
         self.assertRegex(said, "UnsupportedError: .*pidfd_open.*Linux 5.9")
@@ -85,6 +97,13 @@ class ErrorTest(Case):
                     other.wait_for_lock(timeout=0.05)
         self.assertIsInstance(caught.exception, spilo.TimedOutError)
         self.assertFalse(spilo.may_have_changed(caught.exception))
+
+    def test_an_error_has_its_reason(self) -> None:
+        with spilo.Client.from_url(self.sqlite + ".none", "demo") as client:
+            with self.assertRaises(spilo.NotFoundError) as caught:
+                client.state()
+        self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).reason, "no_cluster")
+        self.assertEqual(spilo.CancelledError("closed").reason, "cancelled")
 
     def test_an_error_crosses_processes(self) -> None:
         error = pickle.loads(pickle.dumps(spilo.AmbiguousError("why")))
@@ -101,6 +120,10 @@ class ErrorTest(Case):
             (ValueError, "list of names", lambda: client.rolling_restart("n1")),
             (ValueError, "if_pending", lambda: client.restart("n1", if_pending=wrong)),
             (ValueError, "start_timeout", lambda: client.restart("n1", start_timeout=-1)),
+            (ValueError, "wait", lambda: client.restart("n1", wait=-1)),
+            (ValueError, "wait", lambda: client.upgrade(18, keep="n3", wait=-1)),
+            (ValueError, "no_terminate", lambda: client.rolling_restart(no_terminate=wrong)),
+            (ValueError, "`terminate", lambda: client.upgrade(18, terminate=wrong)),
             (TypeError, "as a str", lambda: client.rolling_restart([unset], timeout=1)),
             (TypeError, "True or False", lambda: client.failover("n1", accept_loss=wrong)),
             (TypeError, "as a dict", lambda: client.patch_config(wrong)),
@@ -172,6 +195,16 @@ class InterruptionTest(Case):
         self.assertEqual(ended.returncode, -signal.SIGINT, ended.stderr)
         if sys.version_info >= (3, 11):  # earlier exceptions have no notes
             self.assertIn("the interrupted call has changed nothing", ended.stderr)
+
+    def test_the_recipe_of_the_page_keeps_the_interrupt(self) -> None:
+        page = (Path(__file__).parents[2] / "libspilo/python/README.md").read_text()
+        [recipe] = [part for part in page.split("```") if "except KeyboardInterrupt" in part]
+        client = mock.Mock()
+        client.switchover.side_effect = KeyboardInterrupt
+        client.flush_switchover.side_effect = spilo.ConflictError("the handover has begun")
+        with self.assertRaises(KeyboardInterrupt):
+            exec(recipe.removeprefix("python"), {"spilo": spilo, "client": client, "print": client})
+        client.flush_switchover.assert_called_once()
 
     def test_cancel_ends_related_clients_but_no_clone(self) -> None:
         url, asked = self.silent_store()

@@ -38,13 +38,14 @@ int spilo_client_patch_config(spilo_client*, const char*, int64_t, char**, char*
 int spilo_client_check_upgrade(spilo_client*, int, int64_t, char**, char**);
 int spilo_client_upgrade(spilo_client*, int, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_abort_upgrade(spilo_client*, int64_t, char**);
-int spilo_client_upgrade_keeping(
-    spilo_client*, int, const char*, spilo_on_phase, void*, int64_t, char**, char**);
+int spilo_client_upgrade_with(
+    spilo_client*, int, const char* const*, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_rollback_upgrade(spilo_client*, unsigned, spilo_on_phase, void*, int64_t, char**);
 int spilo_client_finalize_upgrade(spilo_client*, int64_t, char**);
 int spilo_client_rolling_restart(
     spilo_client*, const char* const*, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_doctor(spilo_client*, int64_t, char**, char**);
+const char* spilo_error_reason(const char*);
 int spilo_client_with_reason(spilo_client*, const char*, spilo_client**, char**);
 int spilo_client_events(spilo_client*, int64_t, char**, char**);
 int spilo_client_sessions(spilo_client*, int64_t, char**, char**);
@@ -115,6 +116,11 @@ void spilo_agent_cancel(spilo_agent*);
 int spilo_agent_clone(spilo_agent*, spilo_agent**, char**);
 uint64_t spilo_agent_token(spilo_agent*);
 int spilo_agent_set_tags(spilo_agent*, const char*, int64_t, char**);
+int spilo_agent_open_as(const char*, const char*, const char* const*, spilo_agent**, char**);
+int spilo_agent_from_text_as(const char*, const char*, const char* const*, spilo_agent**, char**);
+int spilo_agent_status(spilo_agent*, spilo_status**, char**);
+void spilo_status_free(spilo_status*);
+int spilo_agent_detach(spilo_agent*, int64_t, char**);
 
 #define NUMBER(name, value) _Static_assert(name == value, #name)
 NUMBER(SPILO_OK, 0);

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import enum
 import logging
 import os
@@ -15,8 +16,31 @@ from ._compat import dataclass
 Path = Union[str, os.PathLike[str]]
 
 
-class _Growing(enum.Enum):
-    """A later library can have further values. These appear as UNKNOWN."""
+@dataclasses.dataclass(init=False, repr=False, eq=False)
+class Date(datetime):
+    """A datetime for which asdict() gives a value that the module json can write."""
+
+    iso: str = field(init=False)
+
+    def __getattr__(self, name: str) -> str:
+        if name != "iso":
+            raise AttributeError(name)
+        return self.isoformat()
+
+
+class _Growing(str, enum.Enum):
+    """A later library can have further values. These appear as UNKNOWN.
+
+    A member has the value of the C interface. It is also a text, which the module json writes.
+    """
+
+    def __new__(cls, value: object, text: str = "") -> "_Growing":
+        member = str.__new__(cls, text or value or "unknown")
+        member._value_ = value  # type: ignore[assignment]
+        return member
+
+    def __format__(self, format_spec: str) -> str:
+        return format(str(self), format_spec)  # before Python 3.12 it would give the value
 
     @classmethod
     def _missing_(cls, value: object) -> "_Growing":
@@ -27,30 +51,42 @@ class MemberRole(_Growing):
     """The part that a member has in the cluster."""
 
     UNKNOWN = None
-    REPLICA = 0  # Commits do not wait for this member.
-    LEADER = 1  # It holds the lock.
-    STANDBY_LEADER = 2  # It holds the lock of a standby cluster.
-    SYNC_STANDBY = 3  # Commits wait for this member.
-    QUORUM_STANDBY = 4  # Commits wait for some of the members with this role.
+    REPLICA = 0, "replica"  # Commits do not wait for this member.
+    LEADER = 1, "leader"  # It holds the lock.
+    STANDBY_LEADER = 2, "standby_leader"  # It holds the lock of a standby cluster.
+    SYNC_STANDBY = 3, "sync_standby"  # Commits wait for this member.
+    QUORUM_STANDBY = 4, "quorum_standby"  # Commits wait for some of the members with this role.
 
 
 class Role(_Growing):
     """The place of an agent's node in its cluster."""
 
     UNKNOWN = None
-    NONE = 0  # The server has not run yet, or the agent is ending.
-    REPLICA = 1  # The node does not lead.
-    STANDBY_LEADER = 2  # The node leads a standby cluster, which takes no writes.
-    PRIMARY = 3  # The node leads, and its server was promoted.
+    NONE = 0, "none"  # The server has not run yet, or the agent is ending.
+    REPLICA = 1, "replica"  # The node does not lead.
+    STANDBY_LEADER = 2, "standby_leader"  # The node leads a standby cluster, which takes no writes.
+    PRIMARY = 3, "primary"  # The node leads, and its server was promoted.
+
+
+class ServerState(_Growing):
+    """What the PostgreSQL server of an agent does."""
+
+    UNKNOWN = 0, "unknown"  # The agent has not observed the server yet, has ended, or hangs.
+    STOPPED = 1, "stopped"  # The server was shut down, or has never run.
+    CRASHED = 2, "crashed"  # The server has ended without a shutdown.
+    STARTING = 3, "starting"  # The server does not accept connections yet.
+    RUNNING = 4, "running"  # The server accepts connections.
+    STOPPING = 5, "stopping"  # The server shuts down.
+    HUNG = 6, "hung"  # The server does not answer, or can serve no new session.
 
 
 class Event(_Growing):
     """What happens to one grant of an election's lock."""
 
     UNKNOWN = None
-    ACQUIRED = 0  # This participant has got the lock.
-    AT_RISK = 1  # The lease was not renewed in time; a third of it is left.
-    LOST = 2  # The lease has expired, or this participant has given the lock up.
+    ACQUIRED = 0, "acquired"  # This participant has got the lock.
+    AT_RISK = 1, "at_risk"  # The lease was not renewed in time; a third of it is left.
+    LOST = 2, "lost"  # The lease has expired, or this participant has given the lock up.
 
 
 class FindingLevel(_Growing):
@@ -101,6 +137,22 @@ class Member:
     scheduled_restart: datetime | None
     site: str | None = None  # Its zone.
     unfit: tuple[str, ...] = ()  # What it lacks: a logical slot, a library or a locale.
+
+
+@dataclass(frozen=True, kw_only=True)
+class Status:
+    """What an agent's node has last observed and decided."""
+
+    role: Role
+    server: ServerState
+    streaming: bool  # The server is a replica, and receives WAL.
+    lag: int | None  # The bytes of WAL that it has not replayed. None for the primary, too.
+    store_answers: bool  # The store has answered the last request.
+    store_problem: str | None
+    leader: str | None
+    rule: str | None  # The rule of the current decision.
+    sentence: str  # What the node does, and why.
+    needs_operator: bool  # Only an operator can solve the problem in `sentence`.
 
 
 @dataclass(frozen=True, kw_only=True)
