@@ -5,7 +5,8 @@
 #include <unistd.h>
 
 #include <cstdio>
-#include <ctime>
+#include <fstream>
+#include <tuple>
 
 #include "pg/wal/archive_misses.hpp"
 #include "pg/wal/wal_files.hpp"
@@ -26,6 +27,12 @@ bool is_reached_in_call(pg::ArchiveEnd& end, const std::string& arguments, TimeP
   const bool reached = end.is_reached(::getpid(), false, now);
   ::pclose(call);
   return reached;
+}
+
+long uptime() {
+  long seconds = 0;
+  std::ifstream("/proc/uptime") >> seconds;
+  return seconds;
 }
 
 int idle_steps(pg::ArchiveEnd& end) {
@@ -78,17 +85,48 @@ TEST_CASE("while the leader changes the archive is asked once for a missing segm
   CHECK(reaches_archive(segment));
   CHECK_FALSE(std::filesystem::exists(misses));
 
-  std::ofstream(misses) << "until " << std::time(nullptr) + 3600 << '\n';
-  CHECK(reaches_archive(segment, "true"));
-  CHECK(reaches_archive(segment, "exit 137"));  // a killed call shows nothing
-  CHECK(reaches_archive(segment));
-  CHECK_FALSE(reaches_archive(segment));
-  for (int call = 0; call < 2; ++call) CHECK(reaches_archive("00000002.history"));
-  pg::forget_old_archive_misses(data.path());  // this end shows that the clock was set back
-  CHECK(reaches_archive(segment));
+  // The notes last only for seconds, so each call gets a new end.
+  const auto while_noting = [&](const std::string& file, const std::string& result = "false") {
+    std::string notes;
+    std::ifstream old(misses);
+    std::getline(old, notes);
+    notes.clear();
+    std::getline(old, notes, '\0');
+    std::ofstream(misses) << "until " << uptime() + 5 << '\n' << notes;
+    return reaches_archive(file, result);
+  };
+  CHECK(while_noting(segment, "true"));
+  CHECK(while_noting(segment, "exit 137"));  // a killed call shows nothing
+  CHECK(while_noting(segment));
+  CHECK_FALSE(while_noting(segment));
+  for (int call = 0; call < 2; ++call) CHECK(while_noting("00000002.history"));
 
-  std::ofstream(misses) << "until " << std::time(nullptr) - 1 << '\n' << segment << '\n';
-  CHECK(reaches_archive(segment));
-  pg::note_archive_misses(data.path());
-  CHECK(reaches_archive(segment));
+  // A late end is from another boot, or from another machine.
+  for (const auto end : {uptime() - 1, uptime() + 3600}) {
+    std::ofstream(misses) << "until " << end << '\n' << segment << '\n';
+    CHECK(reaches_archive(segment));
+    pg::note_archive_misses(data.path());
+    CHECK(reaches_archive(segment));
+
+    std::ofstream(misses) << "until " << end << '\n';
+    pg::forget_old_archive_misses(data.path());
+    CHECK_FALSE(std::filesystem::exists(misses));
+  }
+}
+
+TEST_CASE("a standby needs no program to skip a known miss or a hidden history file") {
+  const test::TempDir data;
+  std::filesystem::create_directory(data / "pg_wal");
+  const std::string segment = "000000020000000000000005";
+  std::ofstream(data / pg::next_timeline_file) << "00000003";
+  const auto reaches_archive = [&](const std::string& file) {
+    pg::note_archive_misses(data.path(), segment);
+    const auto command = pg::archive_command_for(
+        pg::restore_command_for_standby(": >called"), file, "pg_wal/RECOVERYXLOG");
+    std::ignore = std::system(("cd " + data.path() + "; PATH=/none; " + command).c_str());
+    return std::filesystem::remove(data / "called");
+  };
+  CHECK_FALSE(reaches_archive(segment));
+  CHECK_FALSE(reaches_archive("00000003.history"));
+  CHECK(reaches_archive("00000002.history"));
 }

@@ -547,7 +547,7 @@ TEST_CASE("validate: the version of PostgreSQL, scripts, and the system's tools"
 
   CHECK_FALSE(says("not found in PATH"));
   options.search_path = directory.path();
-  CHECK(says("cat, cmp, grep, head, tail, tr: not found in PATH"));
+  CHECK(says("cmp, grep, head, tail, tr: not found in PATH"));
 }
 
 TEST_CASE("config: a node of a Citus group is refused") {

@@ -44,7 +44,7 @@ std::string system_tools_problem(std::string_view search_path) {
   };
   need({"/bin/sh", "cp", "mkdir", "mv", "rm", "sync"}, "copy or replace data");
   // PostgreSQL's shell runs these: see pg/wal/restore_calls.cpp.
-  need({"cat", "cmp", "grep", "head", "tail", "tr"},
+  need({"cmp", "grep", "head", "tail", "tr"},
        "check the WAL that a restore_command returns, and a failover can lose commits");
   if (!out.empty()) out += "Install the packages coreutils, diffutils and grep, or correct PATH";
   return out;

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include <boost/asio/this_coro.hpp>
-#include <ctime>
+#include <cstdint>
 #include <fstream>
 #include <tuple>
 
@@ -15,25 +15,35 @@
 namespace spilo::pg {
 namespace {
 
-// The first line is "until SECONDS", by the clock of `date +%s`. Each further line names a file.
+// The first line is "until SECONDS", by the clock of /proc/uptime. Each further line names a file.
 constexpr const char* misses_file = "pg_wal/spilo.misses";
-constexpr std::time_t misses_last_seconds = 5;
+constexpr std::int64_t misses_last_seconds = 5;
+
+std::int64_t uptime() {
+  std::int64_t seconds = 0;
+  std::ifstream("/proc/uptime") >> seconds;
+  return seconds;
+}
 
 bool misses_apply(const std::string& path) {
   std::string word;
-  std::time_t end = 0;
+  std::int64_t end = 0;
   std::ifstream(path) >> word >> end;
-  const auto now = std::time(nullptr);
-  return now < end && end <= now + misses_last_seconds;  // the clock can be set back
+  const auto now = uptime();
+  return now < end && end <= now + misses_last_seconds;  // it may be from another boot
 }
 
 }  // namespace
 
+// Starts no process: a failover waits for about twenty of these calls.
 std::string skip_known_miss() {
   return fmt::format(
-      "spilo_notes() {{ read spilo_end spilo_end <{0} && [ $(date +%%s) -lt \"$spilo_end\" ]; }} "
-      "2>/dev/null; spilo_notes && grep -qsx %f {0} && exit 1; ",
-      misses_file);
+      "spilo_notes() {{ read spilo_end spilo_end <{0} && read spilo_now </proc/uptime && "
+      "spilo_now=${{spilo_now%%%%.*}} && [ $spilo_now -lt \"$spilo_end\" ] && "
+      "[ $spilo_end -le $((spilo_now + {1})) ]; }} 2>/dev/null; "
+      "spilo_notes && while read spilo_miss; do [ \"$spilo_miss\" != %f ] || exit 1; done <{0}; ",
+      misses_file,
+      misses_last_seconds);
 }
 
 // A history file decides the number of the next timeline, so each question for one is a new call.
@@ -46,8 +56,7 @@ void note_archive_misses(const std::string& data_dir, std::string_view known) {
   // The first promotion of a cluster asks for the history of timeline 1, which never exists.
   if (!misses_apply(path))
     std::ignore = write_unsynced(
-        path,
-        fmt::format("until {}\n00000001.history\n", std::time(nullptr) + misses_last_seconds));
+        path, fmt::format("until {}\n00000001.history\n", uptime() + misses_last_seconds));
   if (!known.empty()) std::ofstream(path, std::ios::app) << known << '\n';
 }
 

@@ -61,8 +61,8 @@ bool is_checked(std::string_view restore_command) {
 std::string restore_command_for_standby(const std::string& restore_command) {
   // If next_timeline_file is missing, all files are found: G comes after all hexadecimal digits.
   return checked_restore_command(
-      std::string("case %f in *.history) next=$(cat ") + next_timeline_file +
-      " 2>/dev/null); [ %f \\< \"${next:-G}\" ] || exit 1;; esac; " + restore_command);
+      std::string("case %f in *.history) next=; { read next <") + next_timeline_file +
+      "; } 2>/dev/null; [ %f \\< \"${next:-G}\" ] || exit 1;; esac; " + restore_command);
 }
 
 std::string without_left_segments(const std::string& restore_command, std::uint32_t segment_bytes) {
