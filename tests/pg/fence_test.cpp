@@ -214,6 +214,28 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence needs no restart if the replay is he
   }
 }
 
+TEST_CASE_FIXTURE(SynchronousPair, "a fence does not wait for the archive") {
+  const auto hangs = b.options.data_dir + "/hangs";
+  b.options.recovery_conf.set(
+      "restore_command",
+      "case %f in *.history) ;; *) [ ! -e hangs ] || { sleep 600; rm hangs; };; esac; false");
+  b.controller->reconfigure(b.options);
+  REQUIRE_OK(b.perform(ha::TaskKind::reload));
+  commit("INSERT INTO t VALUES (2)");
+  REQUIRE(shows(b, "SELECT current_setting('restore_command') <> ''", "t"));
+  pair.catch_up();
+  std::ofstream(hangs) << "";
+
+  REQUIRE_FALSE(fence());
+  CHECK(std::filesystem::exists(hangs));
+  CHECK(slurp(b.options.data_dir + "/postgresql.conf").find("fenced in") == std::string::npos);
+  REQUIRE(shows(a, "SELECT count(*) FROM pg_stat_replication", "0"));
+
+  std::filesystem::remove(hangs);
+  REQUIRE_OK(b.perform(ha::TaskKind::follow, a));
+  commit("INSERT INTO t VALUES (3)");
+}
+
 TEST_CASE_FIXTURE(SynchronousPair, "a fence ends a receiver that hangs or has another setting") {
   const auto conninfo = b.value("SHOW primary_conninfo");
   {

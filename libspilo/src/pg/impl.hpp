@@ -203,7 +203,7 @@ struct PgController::Impl {
 
   // ---- upstream/fence.cpp ----
   Async<void> fence(ha::Task task);
-  Async<void> end_receiver(pid_t server, Following alone, std::uint64_t grant);
+  Async<void> end_receiver(pid_t server, Following marked, std::uint64_t grant);
   Async<void> announce_files(pid_t server);
   boost::asio::awaitable<void> interrupt_replay_wait(pid_t server, TimePoint deadline);
   Async<void> restart_without_upstream(ha::Task task, Following alone);

@@ -47,6 +47,11 @@ bool starts_a_process(pid_t server) {
   });
 }
 
+// An application_name that shows whether the startup process has read one version of the files.
+std::string new_mark(std::uint64_t grant, TimePoint now) {
+  return fmt::format("fenced in term {} at {}", grant, now.time_since_epoch() / 1us);
+}
+
 // Waits until the standby has received the WAL up to `end`. It connects only after the replay of its
 // own WAL. A promotion would need that time, too, so the replay extends `patience` up to five times.
 Async<void> await_fetched_wal(LocalSession* session, Clock* clock, Lsn end, Duration patience) {
@@ -108,7 +113,11 @@ Async<void> PgController::Impl::fence(ha::Task task) {
   }
 
   say("ending the WAL receiver");
-  if (done.has_value()) done = co_await configuration.write_beside(alone, answer_due(10s));
+  // A startup process that loses its stream sleeps only after it has asked the archive.
+  auto marked = alone;
+  if (configuration.restores() && fenced_server != file->pid)
+    marked.mark = new_mark(task.fences, clock.now());
+  if (done.has_value()) done = co_await configuration.write_beside(marked, answer_due(10s));
   if (done.has_error())
     co_return Error(done.error().code(),
                     fmt::format("fence: {}; check the disk", done.error().detail()));
@@ -119,7 +128,7 @@ Async<void> PgController::Impl::fence(ha::Task task) {
                                 auto_conf));
   if (fenced_server == file->pid) co_return Result<void>{};
 
-  done = co_await end_receiver(file->pid, alone, task.fences);
+  done = co_await end_receiver(file->pid, marked, task.fences);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "fence");
   if (done.has_value()) {
     fenced_server = file->pid;
@@ -149,7 +158,8 @@ Async<void> PgController::Impl::announce_files(pid_t server) {
 //
 // Usually the startup process has replayed all WAL, ends the receiver itself, and sleeps. If it does not,
 // the files get an application_name for a moment. No other setting shows that this process has read them.
-Async<void> PgController::Impl::end_receiver(pid_t server, Following alone, std::uint64_t grant) {
+// `marked`: the content of the files, which may have such a mark already.
+Async<void> PgController::Impl::end_receiver(pid_t server, Following marked, std::uint64_t grant) {
   if (!observer.other_file().empty())
     co_return Error(errc::conflict, "it was started with " + observer.other_file());
   const auto began = clock.now();
@@ -158,7 +168,6 @@ Async<void> PgController::Impl::end_receiver(pid_t server, Following alone, std:
   const auto& seen = observer.last();
   if (seen && seen->replays) co_await interrupt_replay_wait(server, deadline);
 
-  auto marked = alone;
   auto help_at = clock.now() + 50ms;
   bool has_read = false;
   while (done.has_value()) {
@@ -174,7 +183,7 @@ Async<void> PgController::Impl::end_receiver(pid_t server, Following alone, std:
       postmaster.signal(receiver, SIGTERM);
     } else if (emptied && clock.now() >= help_at) {
       if (marked.mark.empty()) {
-        marked.mark = fmt::format("fenced in term {}", grant);
+        marked.mark = new_mark(grant, clock.now());
         done = co_await configuration.write_beside(marked, deadline);
         if (done.has_value()) done = co_await announce_files(server);
       } else {
@@ -193,7 +202,8 @@ Async<void> PgController::Impl::end_receiver(pid_t server, Following alone, std:
   }
 
   if (marked.mark.empty()) co_return done;
-  auto unmarked = co_await configuration.write_beside(alone, answer_due(10s));
+  marked.mark.clear();
+  auto unmarked = co_await configuration.write_beside(marked, answer_due(10s));
   if (unmarked.has_value()) unmarked = co_await announce_files(server);
   warn_of(log, unmarked);
   co_return done;
