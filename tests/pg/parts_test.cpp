@@ -1,5 +1,7 @@
 // Tests the parts of the controller that talk to a server. The server is a real one, which the
 // controller of `node` has started.
+#include <boost/asio/steady_timer.hpp>
+
 #include "pg/parts.hpp"
 #include "pg/slots/slots.hpp"
 
@@ -43,6 +45,25 @@ TEST_CASE("parts: the server process, its sessions, checkpoints, slots and log")
   CHECK(backend() == first);
   parts.session.forget_server();
   CHECK(backend() != first);
+
+  // A caller waits only briefly for the kept connection, so a slow machine needs several attempts.
+  const auto shares_connection = [&] {
+    const auto kept = backend();
+    auto taken = run(parts.io, parts.session.take(parts.soon()));
+    REQUIRE_OK(taken);
+    boost::asio::steady_timer moment(parts.io, std::chrono::milliseconds(2));
+    bool is_back = false;
+    moment.async_wait([&](const boost::system::error_code&) {
+      parts.session.give_back(std::move(*taken));
+      is_back = true;
+    });
+    const bool same = backend() == kept;
+    while (!is_back) parts.io.run_one();
+    return same;
+  };
+  int attempts = 1;
+  while (attempts < 50 && !shares_connection()) ++attempts;
+  CHECK(attempts < 50);
 
   const auto checkpoint = node.value("SELECT checkpoint_lsn FROM pg_control_checkpoint()");
   REQUIRE_OK(run(parts.io, parts.checkpoints.run(parts.soon())));

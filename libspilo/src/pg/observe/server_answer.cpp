@@ -224,7 +224,7 @@ Async<void> Observer::ask_server(NodeView* view, const PostmasterFile& file, Tim
     auto connection = std::move(*taken);
     auto answer = co_await ask_connection(connection.get(), view, deadline);
     const bool lost = !connection->usable();
-    if (!lost) session_.give_back(std::move(connection));
+    session_.give_back(std::move(connection));
     if (answer.has_value() || !lost || !kept || clock_.now() >= deadline) co_return answer;
   }
   co_return Error(errc::timed_out, "PostgreSQL closes our connections");

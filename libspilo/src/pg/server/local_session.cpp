@@ -19,6 +19,7 @@ namespace {
 constexpr Duration probe_every = 30s;
 constexpr Duration probe_limit = 3s;
 constexpr Duration login_limit = 1min;
+constexpr Duration usual_use = 20ms;  // of the kept connection by one caller
 
 std::string local_host(const PgOptions& options, const PostmasterFile& file) {
   if (options.use_unix_socket && file.socket_dir.starts_with('/')) return file.socket_dir;
@@ -60,13 +61,20 @@ ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_ti
 }
 
 Async<std::unique_ptr<Connection>> LocalSession::take(TimePoint deadline) {
+  const auto limit = std::min(deadline, back_by_);
+  while (!idle_ && clock_.now() < std::min(limit, back_by_))
+    if (!co_await sleep_until(clock_, clock_.now() + 500us)) break;
+
   const auto file = postmaster_.live();
   if (!file) co_return Error(errc::unavailable, "PostgreSQL is not running");
   // After SIGTERM ("smart" shutdown) the server refuses new sessions, and waits for the end of the open
   // ones. The kept connection would hide this state, and the server would wait for it without a limit.
   // A new connection would be refused, and would only delay the shutdown.
   const bool stops = file->status == "stopping";
-  if (idle_ && idle_of_ == file->pid && idle_->usable() && !stops) co_return std::move(idle_);
+  if (idle_ && idle_of_ == file->pid && idle_->usable() && !stops) {
+    back_by_ = clock_.now() + usual_use;
+    co_return std::move(idle_);
+  }
   idle_.reset();
   if (stops) co_return Error(errc::unavailable, "PostgreSQL is shutting down");
   if (logging_in_to_ == file->pid)
@@ -82,13 +90,6 @@ Async<std::unique_ptr<Connection>> LocalSession::take(TimePoint deadline) {
   co_return opened;
 }
 
-Async<std::unique_ptr<Connection>> LocalSession::take_soon(TimePoint deadline) {
-  const auto limit = std::min<TimePoint>(deadline, clock_.now() + std::chrono::milliseconds(20));
-  while (!idle_ && clock_.now() < limit)
-    if (!co_await pause_until(clock_, limit, given_back_)) co_return Error(errc::cancelled);
-  co_return co_await take(deadline);
-}
-
 Async<Rows> LocalSession::ask(std::string statement, TimePoint deadline) {
   auto taken = co_await take(deadline);
   if (taken.has_error()) co_return taken.error();
@@ -99,12 +100,12 @@ Async<Rows> LocalSession::ask(std::string statement, TimePoint deadline) {
 }
 
 void LocalSession::give_back(std::unique_ptr<Connection> connection) {
+  back_by_ = TimePoint{};
   const auto pid = postmaster_.pid();
   if (!connection || !connection->usable() || pid == 0 || background_.closed()) return;
   address_ = connection->address();
   idle_ = std::move(connection);
   idle_of_ = pid;
-  given_back_.notify();
 }
 
 void LocalSession::wait_for_login(const PostmasterFile& file) {

@@ -7,7 +7,6 @@
 #include "base/background.hpp"
 #include "pg/base/connection.hpp"
 #include "pg/base/options.hpp"
-#include "runtime/pause.hpp"
 #include "server/postmaster.hpp"
 #include "spilo/ports/clock.hpp"
 
@@ -36,11 +35,9 @@ class LocalSession {
   // Returns the parameters of a new connection, for a caller that can't use the connection that is
   // kept open.
   ConnectParams params(const PostmasterFile& file, bool statement_timeout) const;
-  // Returns the connection that is kept open, or a new one.
+  // Returns the connection that is kept open, or a new one. First waits a moment if another caller has
+  // just taken the kept one, because a login takes much longer than a statement.
   Async<std::unique_ptr<Connection>> take(TimePoint deadline);
-  // Like take(), but first waits a moment if another caller has the kept connection. A new login takes
-  // longer than an observation, and both ends compute the password's hash for it. One caller at a time.
-  Async<std::unique_ptr<Connection>> take_soon(TimePoint deadline);
   void give_back(std::unique_ptr<Connection> connection);
   bool has_kept_one() const noexcept { return idle_ != nullptr; }
   // Runs one statement on the connection that is kept open.
@@ -75,8 +72,8 @@ class LocalSession {
   Logger log_;
   std::unique_ptr<Connection> idle_;
   pid_t idle_of_ = 0;
-  std::string address_;  // the server's IP address in the last kept connection; empty: none
-  Signal given_back_{background_.executor()};
+  std::string address_;      // the server's IP address in the last kept connection; empty: none
+  TimePoint back_by_{};      // when the connection that was taken last is expected back
   pid_t logging_in_to_ = 0;  // the postmaster for which log_in() runs
   std::string private_socket_;
   bool probing_ = false;

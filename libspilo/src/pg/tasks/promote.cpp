@@ -258,7 +258,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     possible = co_await marks.take_lower(task.timeline_min, deadline);
 
   const auto attempt = std::min(deadline, clock.now() + 2s);
-  auto taken = co_await session.take_soon(attempt);
+  auto taken = co_await session.take(attempt);
   if (co_await is_cancelled()) possible = Error(errc::cancelled, "promote");
   if (possible.has_value()) possible = may_write("promote");
   if (possible.has_error()) {
