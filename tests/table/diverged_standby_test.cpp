@@ -80,6 +80,48 @@ TEST_CASE(
        "follow",
        {"probe n2"}},
   });
+  // This standby has fenced itself, and the key of n2 does not show its promotion yet.
+  const auto asked = [&](Case& c, bool promoted, Duration ago) {
+    followed(c, 1000);
+    unmatched(c);
+    c.node().fenced_in = 2;
+    c.cluster().members[1].role = "promoted";
+    c.facts.last_task = ha::FinishedTask{.task = {.kind = ha::TaskKind::follow, .fences = 2},
+                                         .finished = t0 - 100ms};
+    c.node().observed_at = c.cluster().read_started = t0 - 50ms;
+    auto& leader = c.answered("n2", 0);
+    leader.asked_at = t0 - ago;
+    leader.in_recovery = !promoted;
+    leader.timeline = promoted ? c.cluster().term.reserved : c.cluster().term.timeline;
+  };
+  check({
+      {"a fenced standby soon asks a new leader again whether it is promoted",
+       [&](Case& c) { asked(c, false, 20ms); },
+       "follow",
+       {"probe n2"}},
+      {"a fenced standby observes its server after the leader has told its promotion",
+       [&](Case& c) { asked(c, true, 20ms); },
+       "follow",
+       {"observe-postgres"}},
+      {"a fenced standby follows a leader that has told its promotion",
+       [&](Case& c) { asked(c, true, 60ms); },
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"a fenced standby with more WAL than that leader compares histories",
+       [&](Case& c) {
+         asked(c, true, 60ms);
+         c.cluster().term.lsn = Lsn{900};
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a primary of an earlier term shows no promotion",
+       [&](Case& c) {
+         asked(c, true, 60ms);
+         c.facts.peers.at(NodeName("n2")).timeline = c.cluster().term.timeline;
+       },
+       "follow",
+       {"probe n2"}},
+  });
   check({
       {"a synchronous standby compares histories before it follows a new leader",
        [&](Case& c) { unmatched(c); },

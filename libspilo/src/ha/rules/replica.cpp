@@ -44,6 +44,30 @@ bool may_exceed_history(const Situation& s) {
   return node.timeline < s.cluster->term.timeline;
 }
 
+// Whether the leader's agent has answered that its server is a primary on the timeline of this term.
+bool has_told_promotion(const Situation& s) {
+  const auto answer = s.f.peers.find(s.cluster->leader->holder);
+  return answer != s.f.peers.end() && runs_as_primary(answer->second) &&
+         answer->second.timeline >= s.cluster->term.reserved;
+}
+
+// Whether this server was observed since the latest news of the leader. It may have received more
+// WAL meanwhile, from the last primary or from the archive.
+bool is_freshly_observed(const Situation& s) {
+  const auto& leader = s.cluster->leader->holder;
+  const auto asked_at = has_told_promotion(s) ? s.f.peers.at(leader).asked_at : TimePoint{};
+  return s.node->observed_at >= std::max(s.cluster->read_started, asked_at);
+}
+
+// Commits wait for this standby, and the leader's agent tells of its promotion sooner than the
+// store does. A promotion usually ends soon after this node's fence, so the pause grows from then.
+void ask_for_promotion(Plan& plan, const Member& leader) {
+  const auto& last = plan.f.last_task;
+  if (!last || last->task.fences == 0) return;
+  const auto pace = growing_pause((plan.now - last->finished) / 3);
+  ask_again(plan, leader.name, std::max<Duration>(pace, 15ms));
+}
+
 // Whether this server's history must be compared with the leader's before this server connects. Its
 // log might go on beyond the start of the leader's timeline: if it ran without a leader, perhaps on
 // an old primary's data, or if it received more WAL from the last primary than the new leader did.
@@ -91,10 +115,11 @@ bool is_unmatched(const Situation& s, const Upstream& upstream) {
   // Until its promotion is complete, the leader itself can send such a record to this server.
   const auto* leader = s.leader_member();
   const bool promotes = s.standby == nullptr && leader != nullptr && leader->role != "primary";
-  if (s.synchronous && promotes && !data::shares_released_log(s)) return true;
+  if (s.synchronous && promotes && !has_told_promotion(s) && !data::shares_released_log(s))
+    return true;
   // A server that still replays its own WAL has more than its position shows.
   return node.replays_own_log || node.timeline < term.timeline || node.last_lsn() > term.lsn ||
-         node.observed_at < s.cluster->read_started;
+         !is_freshly_observed(s);
 }
 
 // Whether the leader's commits may wait for this standby. No query may then hold up its replay.
@@ -107,8 +132,7 @@ bool match_history(Plan& plan) {
     return plan.alert(
         "this replica follows no new leader until its agent can read its WAL position: {}",
         plan.node->problem);
-  // Since the last observation the server may have received more WAL from the last primary.
-  if (plan.node->observed_at < plan.cluster->read_started) {
+  if (!is_freshly_observed(plan)) {
     plan.observe();
     return plan.mention("checking PostgreSQL before it follows {}",
                         plan.cluster->leader->holder.str());
@@ -119,6 +143,7 @@ bool match_history(Plan& plan) {
   const std::string_view role = plan.standby != nullptr ? "standby_leader" : "primary";
   const bool runs = leader != nullptr && ((leader->state == "running" && leader->role == role) ||
                                           server::answers_as_primary(plan, *leader));
+  if (!runs && leader != nullptr) ask_for_promotion(plan, *leader);
   if (!runs)
     return plan.say("waiting for {}, the leader, to run as a {}, to compare histories",
                     plan.cluster->leader->holder.str(),
