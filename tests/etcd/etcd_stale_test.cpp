@@ -2,6 +2,8 @@
 // from another cluster.
 #include <doctest/doctest.h>
 
+#include <boost/asio/bind_cancellation_slot.hpp>
+
 #include "etcd/etcd_world.hpp"
 #include "etcd/fake_etcd.hpp"
 #include "runtime/with_deadline.hpp"
@@ -237,6 +239,46 @@ TEST_CASE("a request for a watch is repeated if it gets no answer") {
   auto change = store.changed_since(dcs::Index{100}, w.in(1h));
   CHECK(run(w.io, with_deadline(w.clock, w.in(15s), std::move(change))).has_error());
   CHECK(watches >= 2);
+}
+
+TEST_CASE("a watch follows the calls to another member, also while it opens") {
+  EtcdWorld w;
+  FakeEtcd one(w.io);
+  FakeEtcd two(w.io);
+  etcd::Options options;
+  options.use_proxies = true;
+  auto& store = w.store({one.url(), two.url()}, options);
+  REQUIRE(w.read(store).has_value());
+  for (auto* member : {&one, &two}) {
+    member->opens_watches = true;
+    member->held.emplace_back("/watch");
+  }
+  const auto is_watched = [](const FakeEtcd& member) {
+    return std::ranges::any_of(member.requests,
+                               [](const auto& line) { return line.find("/watch") != line.npos; });
+  };
+  bool ended = false;
+  boost::asio::cancellation_signal stop;
+  boost::asio::co_spawn(w.io,
+                        store.changed_since(dcs::Index{100}, w.in(1h)),
+                        boost::asio::bind_cancellation_slot(
+                            stop.slot(), [&](const std::exception_ptr&, const Result<dcs::Index>&) {
+                              ended = true;
+                            }));
+  const auto has_asked = [&] { return is_watched(one) || is_watched(two); };
+  REQUIRE(run_until(w.io, has_asked, 30s));
+  auto& first = is_watched(one) ? one : two;
+  const auto& second = is_watched(one) ? two : one;
+
+  first.status = 503;
+  REQUIRE(w.read(store).has_value());
+  first.let_go();
+  const auto has_moved = [&] { return is_watched(second); };
+  CHECK(run_until(w.io, has_moved, 15s));
+
+  stop.emit(boost::asio::cancellation_type::terminal);
+  const auto has_ended = [&] { return ended; };
+  REQUIRE(run_until(w.io, has_ended, 30s));
 }
 
 TEST_CASE("a renewal shows a change if the watch does not open") {

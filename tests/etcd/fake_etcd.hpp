@@ -41,6 +41,7 @@ class FakeEtcd {
   std::vector<std::string> requests;
   // Requests with one of these texts in their first line are answered only after let_go().
   std::vector<std::string> held;
+  bool opens_watches = false;  // a watch stays open, and reports nothing
   void let_go() {
     held.clear();
     for (const auto& one : std::exchange(waiting_, {})) one();
@@ -81,6 +82,12 @@ class FakeEtcd {
       reply(link, request);
   }
   void reply(std::shared_ptr<tcp::socket> link, const std::string& request) {
+    if (opens_watches && request.find("/watch") != request.npos) {
+      constexpr std::string_view head = "HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\n";
+      boost::asio::async_write(
+          *link, boost::asio::buffer(head), [=, this](auto, std::size_t) { read(link); });
+      return;
+    }
     const bool asks_version = request.starts_with("GET /version");
     const auto body = asks_version
                           ? version

@@ -151,7 +151,7 @@ Async<std::unique_ptr<net::LineStream>> Members::open_watch(WatchStarts watches,
     if (members_.empty()) co_return Error(errc::unavailable, "etcd: no member is known yet");
   }
   member = current_;
-  auto opening = open_watch_at(member, std::move(watches), deadline);
+  auto opening = open_watch_at(member, watches, deadline);
   if (members_.size() == 1) co_return co_await std::move(opening);
 
   bool swallowed = false;
@@ -160,6 +160,11 @@ Async<std::unique_ptr<net::LineStream>> Members::open_watch(WatchStarts watches,
     co_return swallowed;
   };
   auto opened = co_await with_limit(limit(), std::move(opening), "etcd: watch");
+  // The calls have moved meanwhile. None of them would notice if this member fell silent.
+  if (opened.has_value() && current_ && member != current_) {
+    opened->reset();
+    co_return co_await open_watch(std::move(watches), member, deadline);
+  }
   if (opened.has_value() || !swallowed) co_return opened;
   // To the caller, errc::timed_out means that a proxy holds the answer back.
   co_return Error(errc::unavailable,
