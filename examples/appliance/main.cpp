@@ -26,6 +26,7 @@
 #include "appliance/container/node_file.hpp"
 #include "appliance/container/repository_check.hpp"
 #include "appliance/container/supervise.hpp"
+#include "appliance/container/test_restores.hpp"
 #include "appliance/container/wal_volume.hpp"
 #include "appliance/settings/configure.hpp"
 #include "appliance/settings/draft.hpp"
@@ -202,6 +203,9 @@ int start(const Configuration& configuration,
   name_the_user();
   ::setenv("TMPDIR", configuration.run_dir.c_str(), 1);  // /tmp may be read-only
   keep_backups(configuration.backups, json);
+  const auto schedule = environment.find("BACKUP_SCHEDULE_VERIFY");
+  keep_testing_restores(
+      configuration.backups, schedule != environment.end() && !schedule->second.empty(), json);
   std::error_code failure;
   const auto beside = own_directory() / "spilod";
   const auto agent = fs::exists(beside, failure) ? beside.string() : std::string("spilod");
@@ -215,6 +219,16 @@ int start(const Configuration& configuration,
   if (configuration.document.find("kubernetes") != nullptr) work.linger_seconds = 2;
   Upkeep upkeep(environment, facts, configuration, json);
   return supervise(std::move(work), upkeep);
+}
+
+// Runs beside the node, with the variables of its container.
+int verify(const Configuration& configuration, const spilo::config::Environment& environment) {
+  auto problem = leave_root({});
+  clear_environment(environment);
+  name_the_user();
+  if (problem.empty()) problem = test_restore(configuration.backups);
+  if (!problem.empty()) std::fprintf(stderr, "error: %s\n", problem.c_str());
+  return problem.empty() ? 0 : 1;
 }
 
 // The agent runs `restore` without the container's variables, so an option tells the wording.
@@ -244,6 +258,8 @@ int main(int argc, char** argv) {
                print,
                "Print each setting and where it comes from, without secrets, and exit");
   app.add_flag("--variables", table, "Print the tables of variables for a page, and exit");
+  const auto* verifies = app.add_subcommand(
+      "verify", "In a running container: restore the newest backup as a test, and check it");
   app.footer("Variables:\n" + variables_as_text() +
              "  PATRONI_...               Any variable of Patroni, such as PATRONI_LOG_LEVEL.\n"
              "  ..._FILE                  File that holds a password, such as "
@@ -294,6 +310,7 @@ int main(int argc, char** argv) {
   for (const auto* sentences : {&unreadable, &std::as_const(configuration.errors)})
     for (const auto& sentence : *sentences) say("error", sentence);
   if (!unreadable.empty() || !configuration.errors.empty()) return 1;
+  if (verifies->parsed()) return verify(configuration, environment);
   facts.strict = false;  // from now on, the log names the mistakes in the file
   return print ? 0 : start(configuration, environment, facts);
 }

@@ -52,7 +52,7 @@ enter_root() {
 export -f enter_root
 
 # start_container NAME ADDRESS USER:GROUP FILES VARIABLE=VALUE…: starts a container from the image's files in the directory FILES. The container's
-# volume is $work/NAME.volume, and its log is $work/NAME.log.
+# volume is $work/NAME.volume, and its log is $work/NAME.log. The variable ENTRYPOINT names another binary than spilo-appliance.
 start_container() {
   local name=$1 address=$2 user=$3 files=$4 holder
   shift 4
@@ -69,7 +69,7 @@ start_container() {
     enter_root "$files" "$work/$name.root" "$work/$name.volume"
     cd "$work/$name.root"
     exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8 HOME=/home/postgres "$@" \
-      setpriv --no-new-privs chroot --userspec="$user" --groups= . /usr/bin/spilo-appliance
+      setpriv --no-new-privs chroot --userspec="$user" --groups= . "/usr/bin/${ENTRYPOINT:-spilo-appliance}"
   ' container "$name" "$address" "$user" "$files" "$work" "$@" >>"$work/$name.log" 2>&1 </dev/null &
   holder=$!
   echo "$holder" >"$work/$name.pid"
@@ -84,12 +84,12 @@ start_container() {
 # continue.
 first_process() { pgrep -P "$(cat "$work/$1.pid")"; }
 
-# stop_container NAME: sends SIGTERM to the container, and SIGKILL after 10 s, as a container engine does.
+# stop_container NAME: sends SIGTERM to the container, and SIGKILL after the grace period of compose.yaml.
 stop_container() {
   local first
   first=$(first_process "$1")
   kill -TERM "$first"
-  timeout 10 tail --pid="$first" -f /dev/null || { kill -KILL "$first"; return 1; }
+  timeout 120 tail -s 0.1 --pid="$first" -f /dev/null || { kill -KILL "$first"; return 1; }
 }
 kill_container() { kill -KILL "$(first_process "$1")"; }
 

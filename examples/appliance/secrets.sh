@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # secrets.sh [DIRECTORY]: writes what compose.yaml needs before its first start: random passwords
-# into .env, and the key for etcd into secrets/. Only you can read them. The script keeps each value
+# into .env, and certificates into secrets/. Only you can read them. The script keeps each value
 # that .env or the environment has. DIRECTORY is where it writes; default: beside compose.yaml.
 set -euo pipefail
 [[ ${1:-} != -* ]] || { sed -n '2,/^set /s/^# //p' "$0"; exit 0; }
@@ -27,9 +27,8 @@ if ! volumes=$(docker volume ls -q 2>&1); then
       "write its passwords into .env." >&2
 fi
 
-if ! grep -qx "${project}_n[123]" <<<"$volumes"; then
-  add COMPOSE_PROFILES router
-elif [ -z "$(value PGPASSWORD_SUPERUSER)" ] || [ ! -e secrets/etcd.crt ]; then
+if grep -qx "${project}_n[123]" <<<"$volumes" &&
+  { [ -z "$(value PGPASSWORD_SUPERUSER)" ] || [ ! -e secrets/etcd.crt ]; }; then
   # Up to release 0.4, compose.yaml had these defaults. Others would lock the applications out.
   add PGPASSWORD_SUPERUSER change-me
   add PGPASSWORD_STANDBY change-me-too
@@ -43,16 +42,22 @@ for name in PGPASSWORD_SUPERUSER PGPASSWORD_STANDBY SHOP_PASSWORD ROUTER_PASSWOR
   add "$name" "$password"
 done
 
-# etcd and its clients share one certificate, which is also their CA. The containers' users must
-# read the files, so the directory protects them.
+# certificate NAME HOSTS: the certificate is its own CA. The containers' users must read the files,
+# so the directory protects them.
+certificate() {
+  local file=secrets/$1 said
+  # Compose creates a directory in place of a missing file.
+  [ ! -d "$file.crt" ] || rmdir "$file.crt" "$file.key"
+  [ -s "$file.crt" ] ||
+    said=$(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 10950 \
+      -subj "/CN=$1" -addext "subjectAltName=$2" -keyout "$file.key" -out "$file.crt" 2>&1) ||
+    { echo "$said" >&2; exit 1; }
+  chmod 644 "$file".{key,crt}
+}
 mkdir -p secrets
 chmod 700 secrets
-if [ ! -s secrets/etcd.crt ]; then
-  said=$(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 10950 \
-    -subj /CN=etcd -addext subjectAltName=IP:10.77.0.2,IP:127.0.0.1 \
-    -keyout secrets/etcd.key -out secrets/etcd.crt 2>&1) || { echo "$said" >&2; exit 1; }
-fi
-chmod 644 secrets/etcd.{key,crt}
+certificate etcd IP:10.77.0.2,IP:127.0.0.1 # also for etcd's clients
+certificate server "DNS:localhost,IP:127.0.0.1,DNS:router,IP:10.77.0.4,DNS:$HOSTNAME"
 # Compose refuses to start without this line. It would create directories for missing files.
 add SECRETS_DIRECTORY ./secrets
 echo "The passwords are in $PWD/.env. Keep a copy of this file."

@@ -16,6 +16,7 @@
 #include "common/backup/repository.hpp"
 #include "common/backup/settings.hpp"
 #include "common/backup/tool_options.hpp"
+#include "common/library/config.hpp"
 #include "common/library/files.hpp"
 #include "common/library/server.hpp"
 #include "common/system/lookup.hpp"
@@ -50,6 +51,8 @@ class SectionReader {
     out.full_schedule = text("schedule");
     out.differential_schedule = text("schedule_diff");
     out.incremental_schedule = text("schedule_incr");
+    out.verify_schedule = text("schedule_verify");
+    out.verify_dir = text("verify_dir");
     out.keep = number("keep");
     out.keep_days = number("keep_days");
     out.compression = text("compression");
@@ -161,19 +164,16 @@ Server server_of(const Config& config, const std::string& file) {
   return out;
 }
 
-void read_verification(NodeBackups& node) {
-  if (const auto text = backup_setting(node.config, "schedule_verify"); !text.empty()) {
-    node.verify_schedule = Schedule::parse(text);
-    if (!node.verify_schedule || node.verify_schedule->at_start())
-      throw std::runtime_error(fmt::format(
-          "backup.schedule_verify: must have the five fields of a crontab, but is \"{}\"", text));
-  }
-  const auto& server = node.plan.server;
-  const auto given = backup_setting(node.config, "verify_dir");
-  if (!given.empty() &&
-      (!given.starts_with('/') || (given + "/").starts_with(server.data_dir + "/")))
-    throw std::runtime_error("backup.verify_dir: must be an absolute path outside of data_dir");
-  node.verify_dir = given.empty() ? server.run_dir : given;
+Backups plan_for(const Config& config, const Server& server) {
+  auto [plan, errors, warnings] = plan_backups(SectionReader(config).read(), server);
+  plan.names = key_names();
+  for (const auto& warning : warnings)
+    fmt::print(stderr, "warning: {}\n", warning.text(plan.names));
+  if (errors.empty()) return std::move(plan);
+
+  std::vector<std::string> lines;
+  for (const auto& error : errors) lines.push_back(error.text(plan.names));
+  throw std::runtime_error(fmt::format("{}", fmt::join(lines, "\n")));
 }
 
 }  // namespace
@@ -190,21 +190,7 @@ NodeBackups read_node(const std::string& file, const Environment& environment) {
         file + " names no repository; add a line such as `backup: {repository: /mnt/backups}`");
 
   auto plan = plan_for(*loaded.config, server_of(*loaded.config, file));
-  NodeBackups out{std::move(*loaded.config), std::move(plan)};
-  read_verification(out);
-  return out;
-}
-
-Backups plan_for(const Config& config, const Server& server) {
-  auto [plan, errors, warnings] = plan_backups(SectionReader(config).read(), server);
-  plan.names = key_names();
-  for (const auto& warning : warnings)
-    fmt::print(stderr, "warning: {}\n", warning.text(plan.names));
-  if (errors.empty()) return std::move(plan);
-
-  std::vector<std::string> lines;
-  for (const auto& error : errors) lines.push_back(error.text(plan.names));
-  throw std::runtime_error(fmt::format("{}", fmt::join(lines, "\n")));
+  return {std::move(*loaded.config), std::move(plan), spilo::config::backup_program()};
 }
 
 FieldNames key_names() {
@@ -226,6 +212,8 @@ FieldNames key_names() {
            {full_schedule, "backup.schedule"},
            {differential_schedule, "backup.schedule_diff"},
            {incremental_schedule, "backup.schedule_incr"},
+           {verify_schedule, "backup.schedule_verify"},
+           {verify_dir, "backup.verify_dir"},
            {keep, "backup.keep"},
            {keep_days, "backup.keep_days"},
            {compression, "backup.compression"},

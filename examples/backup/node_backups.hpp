@@ -13,14 +13,10 @@ namespace appliance {
 struct NodeBackups {
   spilo::config::Config config;
   Backups plan;
-  std::optional<Schedule> verify_schedule = {};
-  std::string verify_dir = {};
+  std::string program;  // has the command get-wal
 };
 
 NodeBackups read_node(const std::string& file, const spilo::config::Environment& environment);
-
-// Returns the plan for another server with the node's repository.
-Backups plan_for(const spilo::config::Config& config, const Server& server);
 
 // Returns the names that the node's file and the command line have for the fields.
 FieldNames key_names();

@@ -15,14 +15,15 @@
 #include <utility>
 
 #include "common/backup/repository_id.hpp"
+#include "common/backup/settings.hpp"
 #include "common/backup/tools.hpp"
 #include "common/backup/wal.hpp"
-#include "common/library/config.hpp"
 #include "common/library/files.hpp"
 #include "common/library/model.hpp"
 #include "common/library/server.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
+#include "common/system/resources.hpp"
 #include "config/node_options.hpp"
 #include "os/file_descriptor.hpp"
 #include "pg/datadir/control_file.hpp"
@@ -64,7 +65,6 @@ constexpr const char* private_server_settings[] = {
     "track_commit_timestamp=on",
     "max_replication_slots=4096",  // also limits the replication origins
     // The server may run beside a node.
-    "shared_buffers=128MB",
     "huge_pages=off",
     "max_wal_size=1GB",
     "wal_keep_size=0",
@@ -146,14 +146,14 @@ Recovery::Recovery(const NodeBackups& node,
     : node_(node), directory_(std::move(directory)), use_(use), target_(target) {
   options_.config = source_conf(directory_);
   options_.datadir = directory_ + "/restored";
-  options_.program = spilo::config::backup_program();
+  options_.program = node.program;
   options_.address = node.plan.own.address;
   options_.names = node.plan.names;
 
   auto server = node.plan.server;
   server.run_dir = directory_;
   server.data_dir = data_dir();
-  write_or_throw(options_.config, plan_for(node.config, server).own.conf);
+  write_or_throw(options_.config, plan_backups(node.plan.options, server).plan.own.conf);
   resolve_target(target, options_, directory_ + "/search");
   plan_ = plan_restore(options_);
   compare_repository();
@@ -337,6 +337,10 @@ Words Recovery::server_command() const {
       std::stoi(plan_.route.backup.version) >= 15 ? "--archive_library="
                                                   : "--stats_temp_directory=pg_stat_tmp"};
   for (const char* setting : private_server_settings) out.push_back(fmt::format("--{}", setting));
+  // In a container, this server shares a limit of memory with the node.
+  const auto share = std::max<std::int64_t>(memory_mib() / 32, 16);
+  out.push_back(fmt::format("--shared_buffers={}MB", std::min<std::int64_t>(share, 128)));
+  out.push_back(fmt::format("--maintenance_work_mem={}MB", std::min<std::int64_t>(share, 1024)));
   for (const auto& [name, value] : limits_) out.push_back(fmt::format("--{}={}", name, value));
   if (std::stoi(plan_.route.backup.version) >= 18)
     out.emplace_back("--max_active_replication_origins=4096");

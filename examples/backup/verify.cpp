@@ -21,6 +21,7 @@
 #include "common/library/files.hpp"
 #include "common/library/server.hpp"
 #include "common/system/files.hpp"
+#include "common/system/resources.hpp"
 #include "pg/datadir/control_file.hpp"
 
 namespace appliance {
@@ -58,20 +59,32 @@ std::string verify_path(const NodeBackups& node) {
   const auto& server = node.plan.server;
   auto name = fmt::format("verify-{}-{}", server.scope, server.name);
   std::ranges::replace(name, '/', '_');
-  return (fs::path(node.verify_dir) / name).lexically_normal();
+  const auto& given = node.plan.options.verify_dir;
+  return (fs::path(given.empty() ? server.run_dir : given) / name).lexically_normal();
 }
 
-void require_room(const std::string& directory, std::uintmax_t needed) {
+void require_room(const NodeBackups& node, const std::string& directory, std::uintmax_t needed) {
   const auto space = fs::space(directory);
   const auto reserve = reserved_room(space.capacity);
   if (space.available < needed + reserve)
     throw Unfinished(fmt::format(
         "{} lacks the room: {} MB are free, the restore needs {}, and {} MB must stay free. Set "
-        "backup.verify_dir to a directory on a larger volume",
+        "{} to a directory on a larger volume",
         spilo::pg::parent_of(directory),
         space.available >> 20,
         needed == 0 ? "more" : fmt::format("{} MB", needed >> 20),
-        reserve >> 20));
+        reserve >> 20,
+        node.plan.names[BackupField::verify_dir]));
+}
+
+// At the limit, Kubernetes lets the kernel kill all processes of the container.
+void require_memory(std::int64_t needed_mib) {
+  constexpr std::int64_t reserve_mib = 64;
+  if (const auto left = memory_left_mib(); left && *left < needed_mib + reserve_mib)
+    throw Unfinished(fmt::format(
+        "only {} MB are left below the limit of memory, and {} MB must be. Raise that limit",
+        *left,
+        needed_mib + reserve_mib));
 }
 
 // Returns the control file of the restored data.
@@ -89,10 +102,12 @@ spilo::pg::ControlData require_same_cluster(const NodeBackups& node, const Recov
 void restore_and_check(const NodeBackups& node, const std::string& directory) {
   Recovery recovery(node, directory, {}, Recovery::Use::test);
   const auto& backup = recovery.plan().route.backup;
-  require_room(directory, static_cast<std::uintmax_t>(backup.size));
+  require_room(node, directory, static_cast<std::uintmax_t>(backup.size));
+  require_memory(96);
   recovery.watch = [&] {
     if (is_interrupted != 0) throw Unfinished("it was interrupted");
-    require_room(directory, 0);
+    require_room(node, directory, 0);
+    require_memory(0);
   };
 
   recovery.copy_backup();

@@ -47,7 +47,7 @@ class Verifier {
         pause = look();
         told.clear();
       } catch (const std::exception& problem) {
-        if (node_.verify_schedule && std::exchange(told, problem.what()) != problem.what())
+        if (node_.plan.verify && std::exchange(told, problem.what()) != problem.what())
           write_log(false, fmt::format("warning: backup: no verification can begin: {}", told));
       }
       ::poll(nullptr, 0, static_cast<int>(std::chrono::milliseconds(pause).count()));
@@ -64,8 +64,7 @@ class Verifier {
     const std::int64_t now = std::time(nullptr);
     update_verification(node_, [&](Verification& own) {
       own.running = false;
-      own.scheduled =
-          node_.verify_schedule ? std::optional(own.scheduled.value_or(now)) : std::nullopt;
+      own.scheduled = node_.plan.verify ? std::optional(own.scheduled.value_or(now)) : std::nullopt;
     });
     clean_up_verification(node_);
 
@@ -74,7 +73,7 @@ class Verifier {
     const auto own = update_verification(
         node_, [&](Verification& record) { record.last = std::max(record.last, all.last); });
     const auto due =
-        node_.verify_schedule ? verification_due(*node_.verify_schedule, own, now) : std::nullopt;
+        node_.plan.verify ? verification_due(*node_.plan.verify, own, now) : std::nullopt;
     if (!due || all.running) return until_next_minute();
     if (!has_backup(view)) return due_pace;
 
@@ -84,7 +83,9 @@ class Verifier {
     if (next == node_.plan.server.name && !has_failed)
       verify();
     else if (leads(view) && next.empty() && all.failed < *due && now > *due + seconds_per_hour)
-      record_failed_verification(node_, "no replica with backup.schedule_verify streams");
+      record_failed_verification(node_,
+                                 fmt::format("no replica with {} streams",
+                                             node_.plan.names[BackupField::verify_schedule]));
     return due_pace;
   }
 
@@ -152,11 +153,15 @@ std::string next_verifier(const spilo::ClusterView& view, std::int64_t due, std:
   return out;
 }
 
+void follow_verify_schedule(const NodeBackups& node) {
+  Verifier(node).work();
+}
+
 pid_t keep_verifying(const NodeBackups& node) {
   std::fflush(stdout);
   if (const pid_t child = ::fork(); child != 0) return child;
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  Verifier(node).work();
+  follow_verify_schedule(node);
 }
 
 }  // namespace appliance

@@ -22,9 +22,11 @@ std::optional<std::int64_t> verification_due(const Schedule& schedule,
 // view. A replica that has failed since `due` leaves the turn to the next one for some hours.
 std::string next_verifier(const spilo::ClusterView& view, std::int64_t due, std::int64_t now);
 
-// Starts the process that follows the schedule, and returns the result of fork(). That process also
-// copies the last success from the other members, so that it survives the loss of a node. It ends
-// with this process.
+// Follows the schedule. Also copies the last success from the other members, so that it survives the
+// loss of a node.
+[[noreturn]] void follow_verify_schedule(const NodeBackups& node);
+
+// The same in a process that ends with this one. Returns the result of fork().
 pid_t keep_verifying(const NodeBackups& node);
 
 }  // namespace appliance

@@ -15,13 +15,13 @@ if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
     set_tests_properties(appliance_${part} PROPERTIES LABELS slow TIMEOUT 900 COST 200 SKIP_RETURN_CODE 77 FIXTURES_REQUIRED appliance)
   endforeach()
   set_tests_properties(appliance_files PROPERTIES FIXTURES_REQUIRED "" FIXTURES_SETUP appliance)
-  # Tests with podman. The test `build` makes the image through the Containerfile, and the other two use it.
-  foreach(part IN ITEMS build readme demo)
+  # Tests with podman. The test `build` makes the image through the Containerfile, and the others use it.
+  foreach(part IN ITEMS build readme demo update)
     add_test(NAME appliance_${part} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/${part}_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
     set_tests_properties(appliance_${part} PROPERTIES LABELS slow TIMEOUT 900 COST 200 SKIP_RETURN_CODE 77
       FIXTURES_REQUIRED "appliance;appliance_built")
   endforeach()
   set_tests_properties(appliance_build PROPERTIES FIXTURES_REQUIRED appliance FIXTURES_SETUP appliance_built)
-  spilo_long(appliance_demo appliance_major_upgrade appliance_volumes)
+  spilo_long(appliance_demo appliance_update appliance_major_upgrade appliance_volumes)
   set_tests_properties(appliance_major_upgrade PROPERTIES RESOURCE_LOCK micromamba)
 endif()

@@ -151,6 +151,8 @@ TEST_CASE("appliance: mistakes about backups and clones stop the start") {
        "AZURE_STORAGE_ACCOUNT"},
       {with(own, {{"BACKUP_SCHEDULE", "daily"}}), "BACKUP_SCHEDULE"},
       {with(own, {{"BACKUP_SCHEDULE", "0 1 31 2 *"}}), "BACKUP_SCHEDULE"},
+      {with(own, {{"BACKUP_SCHEDULE_VERIFY", "@reboot"}}), "BACKUP_SCHEDULE_VERIFY"},
+      {with(own, {{"BACKUP_VERIFY_DIR", "/data/x"}}), "BACKUP_VERIFY_DIR"},
       {with(own, {{"BACKUP_NUM_TO_RETAIN", "few"}}), "BACKUP_NUM_TO_RETAIN"},
       {with(own, {{"BACKUP_NUM_TO_RETAIN", "3"}, {"BACKUP_DAYS_TO_RETAIN", "3"}}),
        "BACKUP_DAYS_TO_RETAIN"},
@@ -255,6 +257,14 @@ TEST_CASE("appliance: the tools get the variables of the source, not those of th
   CHECK(has(make_backups(with(clone, {{"CLONE_WALE_S3_ENDPOINT", "https+path://h:1"}}), server())
                 .backups.source_variables,
             "export AWS_ENDPOINT='https://h:1'"));
+}
+
+TEST_CASE("appliance: a repository gets test restores unless they are switched off") {
+  CHECK(make_backups(s3, server()).backups.verify);
+  CHECK_FALSE(make_backups({}, server()).backups.verify);
+  const auto off = make_backups(with(s3, {{"BACKUP_SCHEDULE_VERIFY", "off"}}), server());
+  CHECK(off.errors.empty());
+  CHECK_FALSE(off.backups.verify);
 }
 
 TEST_CASE("appliance: which backup is due follows from the repository alone") {

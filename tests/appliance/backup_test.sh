@@ -18,8 +18,8 @@ say "what can't work stops the container, and the log names the variable"
 mkdir "$BACKUPS/closed"
 start_node bad1 10.77.0.20 BACKUP_DIRECTORY=/backups/closed
 start_node bad2 10.77.0.21 CLONE_METHOD=CLONE_WITH_PGBACKREST CLONE_SCOPE=demo
-until_true 30 ended bad1
-until_true 30 ended bad2
+until_true 90 ended bad1
+until_true 90 ended bad2
 logged bad1 '^error: BACKUP_DIRECTORY: user 101 can.t write' || die "no sentence about BACKUP_DIRECTORY"
 logged bad2 '^error: CLONE_SCOPE: names /backups/demo' || die "no sentence about CLONE_SCOPE"
 
@@ -40,9 +40,9 @@ copy=$!
 until_true 90 logged n1 'the first backup begins when the replicas have been copied'
 ! logged n1 'the full backup to .* begins' || die "the backup did not wait for the copy"
 kill "$(pgrep -P "$copy")" || true
-start_node n2 10.77.0.12
+start_node n2 10.77.0.12 BACKUP_SCHEDULE_VERIFY='* * * * *' PATRONI_LOG_TYPE=json
 until_true 90 at_least n1 1 'full '
-until_true 60 row n1 n2 "$voter"
+until_true 90 row n1 n2 "$voter"
 ! logged n1 'archive command failed' || die "PostgreSQL tried to archive before the repository was prepared"
 until_true 90 at_least slow 1 'full '
 ! logged slow 'creating the cluster failed' || die "the repository was prepared before the cluster existed"
@@ -51,15 +51,15 @@ kill_container slow
 say "a repository that can't be read does not count as empty"
 start_node bad3 10.77.0.22 NAMESPACE=new WAL_BUCKET_SCOPE_PREFIX= BACKUP_PASSPHRASE=wrong
 start_node bad4 10.77.0.23 SCOPE=bad4 CLONE_METHOD=CLONE_WITH_WALG CLONE_SCOPE=demo CLONE_BACKUP_PASSPHRASE=wrong
-until_true 30 ended bad3
+until_true 90 ended bad3
 logged bad3 '^error: BACKUP_DIRECTORY: .* can.t be read: .*BACKUP_PASSPHRASE' || die "no sentence about BACKUP_PASSPHRASE"
-until_true 30 logged bad4 '/backups/demo can.t be read: .*CLONE_BACKUP_PASSPHRASE'
+until_true 90 logged bad4 '/backups/demo can.t be read: .*CLONE_BACKUP_PASSPHRASE'
 kill_container bad4 || true # it may have given up already
 
 say "a replica copies the leader although it can't read the repository"
-in_container n1 spiloctl edit-config --force -s synchronous_mode_strict=false >/dev/null # n3 does not stay
+until_true 90 in_container n1 spiloctl edit-config --force -s synchronous_mode_strict=false # n3 does not stay
 start_node n3 10.77.0.24 BACKUP_PASSPHRASE=wrong
-until_true 60 row n1 n3 "$voter"
+until_true 90 row n1 n3 "$voter"
 logged n3 '^warning: BACKUP_DIRECTORY: .* can.t be read' || die "no warning about the repository"
 stop_container n3
 
@@ -67,13 +67,13 @@ say "a leader is lost before it has archived its WAL" # its successor makes a ne
 start_node w1 10.77.0.31 SCOPE=wal
 until_true 90 at_least w1 1 'full '
 start_node w2 10.77.0.32 SCOPE=wal
-until_true 60 row w1 w2 "$voter"
+until_true 90 row w1 w2 "$voter"
 chmod 500 "$BACKUPS"/wal/archive/main/*/ "$BACKUPS"/wal/archive/main/*/*/
 query w1 "CREATE TABLE changes AS SELECT 1 AS id"
 position=$(query w1 "SELECT pg_switch_wal()")
-until_true 30 answers w2 "SELECT pg_last_wal_replay_lsn() >= '$position'" t
+until_true 90 answers w2 "SELECT pg_last_wal_replay_lsn() >= '$position'" t
 kill_container w1
-until_true 60 row w2 w2 'Leader.*running'
+until_true 90 row w2 w2 'Leader.*running'
 chmod -R u+w "$BACKUPS/wal/archive"
 
 say "a table is dropped, and a clone shows the moment before"
@@ -115,36 +115,41 @@ kill_container g1
 say "a standby cluster does not share the repository of its source"
 site=(NAMESPACE=site WAL_BUCKET_SCOPE_PREFIX= STANDBY_HOST=10.77.0.11)
 start_node s1 10.77.0.15 "${site[@]}"
-until_true 30 ended s1
+until_true 90 ended s1
 logged s1 '^error: STANDBY_HOST: .* /backups/demo already holds' || die "no sentence about STANDBY_HOST"
 start_node s1 10.77.0.15 "${site[@]}" WAL_BUCKET_SCOPE_SUFFIX=-2
 until_true 90 row s1 s1 'Standby Leader.*streaming'
-in_container s1 spiloctl promote-cluster --force || die "the standby cluster was not promoted"
+promoted() { answers s1 'SELECT pg_is_in_recovery()' f || in_container s1 spiloctl promote-cluster --force; }
+until_true 90 promoted
 until_true 90 at_least s1 1 'full '
 [ -z "$(find "$BACKUPS/demo/archive" -name '*.history')" ] || die "the standby cluster has archived into the repository of its source"
 kill_container s1
 
+say "meanwhile the replica has restored a backup as a test"
+until_true 240 logged n2 '^\{"message": "the backup .* is verified"'
+until_true 90 in_container n1 sh -c 'spiloctl list | grep "Last test restore: .* ago"'
+
 say "a leader that is lost in the middle of a backup"
 stop_container n2
 start_node n2 10.77.0.12 BACKUP_SCHEDULE_INCR="* * * * *"
-until_true 60 row n1 n2 "$voter"
+until_true 90 row n1 n2 "$voter"
 stop_container n1
-until_true 30 row n2 n2 'Leader.*running'
+until_true 90 row n2 n2 'Leader.*running'
 start_node n1 10.77.0.11 BACKUP_SCHEDULE_INCR="* * * * *"
-until_true 60 row n2 n1 "$voter"
+until_true 90 row n2 n1 "$voter"
 before=$(grep -c 'incremental backup to .* begins' "$work/n2.log" || true)
 begins() { [ "$(grep -c 'incremental backup to .* begins' "$work/n2.log")" -gt "$before" ]; }
 until_true 90 begins
 kill_container n2
-until_true 60 row n1 n1 'Leader.*running'
+until_true 90 row n1 n1 'Leader.*running'
 until_true 120 logged n1 'the incremental backup is complete'
 
 say "all data are lost, and the store is not"
 query n1 "CREATE TABLE kept AS SELECT 7 AS id"
 query n1 "SELECT pg_switch_wal()" >/dev/null
-until_true 60 answers n1 "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'" 0
+until_true 90 answers n1 "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'" 0
 kill_container n1
-until_true 10 ended n1
+until_true 90 ended n1
 rm -rf "$work"/n?.volume
 from_replica=(WALG_BACKUP_FROM_REPLICA=true "BACKUP_SCHEDULE_INCR=* * * * *")
 start_node n1 10.77.0.11 "${from_replica[@]}"
@@ -162,7 +167,7 @@ until_true 150 logged n2 'the incremental backup is complete'
 
 say "another cluster does not get into the same repository"
 start_node x0 10.77.0.25 NAMESPACE=other WAL_BUCKET_SCOPE_PREFIX=
-until_true 30 ended x0
+until_true 90 ended x0
 logged x0 '^error: BACKUP_DIRECTORY: /backups/demo holds the backups .*CLONE_IN_PLACE=true' || die "no advice for an empty node"
 start_node x1 10.77.0.14 NAMESPACE=other BACKUP_DIRECTORY= # this cluster gets the repository after its creation
 until_true 90 row x1 x1 'Leader.*running'

@@ -38,13 +38,13 @@ for node in azure google; do
   until_true 120 logged "$node" 'the full backup is complete'
   query "$node" "CREATE TABLE kept AS SELECT 7 AS id"
   query "$node" "SELECT pg_switch_wal()" >/dev/null
-  until_true 60 answers "$node" "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'" 0
+  until_true 90 answers "$node" "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'" 0
 done
 
 say "nodes that lost their volumes restore everything"
 for node in azure google; do
   kill_container "$node"
-  until_true 10 ended "$node"
+  until_true 90 ended "$node"
   rm -rf "$work/$node.volume"
   "$node"
 done

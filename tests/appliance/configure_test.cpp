@@ -505,6 +505,7 @@ TEST_CASE("appliance: the cluster's pg_hba gets those lines of the agent that it
   CHECK(has(rules({"# host all all all md5", ""}), rewind));
 
   CHECK(has(rules({"host a a all md5"}, {{"SPILO_ROUTER_PASSWORD", "x"}}), "host spilo_router "));
+  CHECK(has(rules({"host a a all md5"}, {{"SPILO_PROXY_PASSWORD", "x"}}), "spilo_proxy"));
   CHECK(has(rules({}), "host all all all md5"));
   CHECK(rules({"host a a all md5"}, {{"SPILO_CONFIGURATION", "{postgresql: {pg_hba: [x]}}"}}) ==
         R"(["x"])");

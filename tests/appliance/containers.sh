@@ -26,10 +26,10 @@ die() {
   exit 1
 }
 until_true() { # until_true SECONDS COMMAND…
-  local end=$((SECONDS + $1))
+  local end=$((SECONDS + $1)) output=$work/output.$BASHPID.${#FUNCNAME[@]}
   shift
-  until "$@" >/dev/null 2>&1; do
-    [ "$SECONDS" -lt "$end" ] || die "not reached in time: $*"
+  until "$@" >"$output" 2>&1; do
+    [ "$SECONDS" -lt "$end" ] || die "not reached in time: $*: $(tail -n 20 "$output")"
     read -rt 0.3 <> <(:) || true
   done
 }

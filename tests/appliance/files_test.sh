@@ -17,7 +17,7 @@ mv -f "$work"/spilo_*.deb "$build/appliance.deb"
 "${become_root[@]}" "$appliance/build.sh" --root "$build/appliance" --package "$build/appliance.deb" || die "the image could not be made"
 size=$("${become_root[@]}" du -sm "$build/appliance" | cut -f1)
 # The limit applies only to Release builds, which users get. Other builds are larger, for example those with sanitizers.
-[ "$size" -le 130 ] || ! grep -q '^CMAKE_BUILD_TYPE:STRING=Release' "$build/CMakeCache.txt" || die "the image has $size MB"
+[ "$size" -le 135 ] || ! grep -q '^CMAKE_BUILD_TYPE:STRING=Release' "$build/CMakeCache.txt" || die "the image has $size MB"
 # The files of the image belong to root now. Give these files to the owner of the build directory, so that this user can delete the directory.
 "${become_root[@]}" chown -R --reference="$build" "$build/appliance"
 

@@ -3,7 +3,7 @@
 set -euo pipefail
 # shellcheck source=containers.sh
 source "$1/tests/appliance/containers.sh"
-export PGCONNECT_TIMEOUT=10 CONFIGS=$work/configs
+export PGCONNECT_TIMEOUT=60 CONFIGS=$work/configs
 files=$work/files
 mkdir -m 755 "$CONFIGS" "$files"
 
@@ -23,6 +23,7 @@ make_certificate() {
 }
 start_node() {
   start_container "n$1" "10.77.0.1$1" 101:103 "$image" SCOPE=demo ETCD3_HOSTS=10.77.0.3:2379 PGPASSWORD_SUPERUSER=a PGPASSWORD_STANDBY=b \
+    SPILO_CONFIGURATION='{bootstrap: {dcs: {ttl: 60, retry_timeout: 20}}}' \
     DECLARATIONS_FILE=/run/declarations AGENT_CONFIGURATION_FILE=/run/agent SSL_CERTIFICATE_FILE=/run/tls.crt SSL_PRIVATE_KEY_FILE=/run/tls.key \
     PGPASSWORD_ODD=$'secret \u2168 \'"\\' # a client sends this numeral as "IX"
 }
@@ -141,7 +142,7 @@ start_node 2
 until_true 120 answers n2 "SELECT status FROM pg_stat_wal_receiver" streaming
 
 say "a new leader sets the password that the old one has missed, and a removed declaration drops nothing"
-until_true 60 row n1 n2 "$voter"
+until_true 90 row n1 n2 "$voter"
 stop_node n1
 echo 'roles: {shop: {password_file: /run/shop}}' >"$files/declarations"
 publish

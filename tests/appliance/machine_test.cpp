@@ -68,6 +68,26 @@ TEST_CASE("appliance: memory and processors of the container") {
   CHECK(memory_mib(unlimited.root) == 16384);
 }
 
+TEST_CASE("appliance: the memory that is left in the container") {
+  const std::string groups = "/sys/fs/cgroup";
+  const Machine second(
+      {{"/proc/self/cgroup", "0::/pod/one\n"},
+       {groups + "/pod/memory.max", "104857600\n"},
+       {groups + "/pod/memory.stat", "anon 10485760\nfile 83886080\nshmem 20971520\n"},
+       {groups + "/pod/one/memory.max", "max\n"}});
+  CHECK(memory_left_mib(second.root) == 70);
+
+  const Machine first({{"/proc/self/cgroup", "5:memory:/\n"},
+                       {groups + "/memory/memory.limit_in_bytes", "104857600\n"},
+                       {groups + "/memory/memory.stat",
+                        "shmem 1048576\ntotal_rss 10485760\ntotal_shmem 1048576\n"}});
+  CHECK(memory_left_mib(first.root) == 89);
+
+  const Machine unlimited({{"/proc/self/cgroup", "5:memory:/\n"},
+                           {groups + "/memory/memory.limit_in_bytes", "9223372036854771712\n"}});
+  CHECK_FALSE(memory_left_mib(unlimited.root));
+}
+
 TEST_CASE("appliance: a password file that can't be read gives one error") {
   spilo::config::Environment environment{{"PGPASSWORD_STANDBY_FILE", "/missing"}};
   CHECK(read_secret_files(environment).size() == 1);

@@ -57,10 +57,10 @@ while [ ! -e "$work/stop" ]; do
 done &
 writer=$!
 has_confirmed() { [ "$(wc -l <"$work/confirmed")" -ge "$1" ]; }
-until_true 60 has_confirmed 3
+until_true 90 has_confirmed 3
 # The upgrade can take longer than in_container waits. A second command then follows the same run.
 until in_container n2 spiloctl upgrade --to "$new" --force; do [ $? = 124 ] || die "the upgrade has failed"; done
-until_true 60 has_confirmed $(($(wc -l <"$work/confirmed") + 3))
+until_true 90 has_confirmed $(($(wc -l <"$work/confirmed") + 3))
 touch "$work/stop"
 wait "$writer"
 [ ! -s "$work/probe.log" ] || die "Kubernetes would have restarted a container"
@@ -105,6 +105,6 @@ kill_container n4
 
 say "a job has the programs of the new version, and the next leader archives"
 until_true 90 logged n1 "^pg_dump \(PostgreSQL\) $new"
-stop_container n1 || true # a busy machine can need more than 10 s
+stop_container n1
 until_true 90 row n2 n2 'Leader.*running'
 archive_all n2

@@ -68,3 +68,30 @@ load_images() {
   stand_in "$(named etcd)" etcd
   stand_in "$(named haproxy)" haproxy -c 'USER 99' -c 'CMD ["/usr/local/bin/haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]'
 }
+
+# Lets `docker compose` use podman, and changes to a copy of the source tree, because the scripts write beside the compose file.
+use_compose() {
+  load_images
+  mkdir -p "$work/source/examples/appliance"
+  cp "$appliance"/{README.md,compose.yaml,haproxy.cfg,secrets.sh,up.sh} "$work/source/examples/appliance"
+  cd "$work/source" || exit
+  appliance=$PWD/examples/appliance
+  export DOCKER_HOST=unix://$work/podman.sock PGCONNECT_TIMEOUT=20 COMPOSE_HTTP_TIMEOUT=300
+  podman system service --time 0 "$DOCKER_HOST" >"$work/service.log" 2>&1 &
+  until_true 120 test -S "$work/podman.sock"
+  printf '#!/bin/sh\n[ "$1" = compose ] || exec podman "$@"\nshift\nexec docker-compose "$@"\n' | install -D /dev/stdin "$work/bin/docker"
+  PATH=$work/bin:$PATH
+  # shellcheck disable=SC2317
+  die() {
+    echo "failed: $*" >&2
+    for container in $(podman ps -a --format '{{.Names}}'); do podman logs --names --tail 30 "$container" >&2; done
+    tail -n 20 "$work"/*.log >&2
+    exit 1
+  }
+}
+is() { local found; found=$("${@:2}"); [ "$found" = "$1" ] || { echo "found: $found"; false; }; }
+secret() { sed -n "s/^$1=//p" "$appliance/.env"; }
+# The first argument of each function below is the name of a service.
+id_of() { podman ps -aq --filter label=com.docker.compose.project=spilo --filter "label=com.docker.compose.service=$1"; }
+shown() { podman inspect -f "$2" "$(id_of "$1")"; }
+inside() { podman exec -i "$(id_of "$1")" "${@:2}"; }

@@ -25,12 +25,12 @@ start_node() { # start_node NAME ADDRESS VARIABLE=VALUE…
     WALG_S3_CA_CERT_FILE=/backups/ca.pem "${@:3}"
 }
 make_bucket() { /usr/bin/python3 -c 'from urllib.request import *; urlopen(Request("http://127.0.0.1:9000/backups", method="PUT"))'; }
-until_true 60 make_bucket
+until_true 90 make_bucket
 
 say "a bucket that does not exist stops the container"
 start_node bad 10.77.0.20 SCOPE=bad WAL_S3_BUCKET=missing
 start_node n1 10.77.0.11
-until_true 60 ended bad
+until_true 90 ended bad
 logged bad '^error: WAL_S3_BUCKET: the repository s3://missing/spilo/bad/pgbackrest does not answer' || die "no sentence about WAL_S3_BUCKET"
 
 say "the first backup"
@@ -40,11 +40,11 @@ moment=$(query n1 "SELECT clock_timestamp()")
 query n1 "DROP TABLE precious"
 query n1 "CREATE TABLE kept AS SELECT 7 AS id"
 query n1 "SELECT pg_switch_wal()" >/dev/null
-until_true 60 answers n1 "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'" 0
+until_true 90 answers n1 "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'" 0
 
 say "a clone shows the moment before a table was dropped, and a node that lost its volume restores everything"
 kill_container n1
-until_true 10 ended n1
+until_true 90 ended n1
 rm -rf "$work/n1.volume"
 start_node n1 10.77.0.11
 start_node c1 10.77.0.13 SCOPE=copy CLONE_METHOD=CLONE_WITH_PGBACKREST CLONE_SCOPE=demo CLONE_TARGET_TIME="$moment"

@@ -18,6 +18,7 @@ secrets other
 [ "$(cat {new,other}/.env | grep -E 'PASSWORD.*=[0-9a-f]{32}$' |
   cut -d = -f 2 | sort -u | wc -l)" = 8 ]
 [ "$(stat -c %a new/.env new/secrets | xargs)" = '600 700' ]
+[ "$(cat new/secrets/{etcd,server}.key | grep -c 'BEGIN PRIVATE KEY')" = 2 ]
 cp -r new before
 secrets new VOLUMES=spilo_n1
 diff -r before new

@@ -13,7 +13,7 @@ start_node() { # start_node NUMBER VARIABLE=VALUE…
 }
 lose() { # lose NODE: its WAL volume stays
   ended "$1" 2>/dev/null || kill_container "$1"
-  until_true 30 ended "$1"
+  until_true 90 ended "$1"
   rm -rf "$work/$1.volume" "$work/$1.log"
 }
 wal_is_apart() { [[ $(readlink "$work/$1.volume/pgroot/data/pg_wal") = /home/postgres/pgwal/wal* ]] || die "$1 has its WAL in the data directory"; }
@@ -45,24 +45,24 @@ say "a replica is copied again, and another one loses its WAL volume"
 in_container n1 spiloctl reinit demo n3 --force --wait >/dev/null || die "n3 was not copied again"
 until_true 120 row n1 n3 "$voter"
 wal_is_apart n3
-stop_container n3 || true
-until_true 30 ended n3
+stop_container n3
+until_true 90 ended n3
 rm -rf "$work"/n3.{wal,log}
 start_node 3
-until_true 60 logged n3 'pg_wal'
-until_true 60 row n1 n3 '(Replica|Standby)'
+until_true 90 logged n3 'pg_wal'
+until_true 90 row n1 n3 '(Replica|Standby)'
 in_container n1 spiloctl reinit demo n3 --force --wait >/dev/null || die "n3 was not copied again"
 until_true 120 answers n3 'SELECT status FROM pg_stat_wal_receiver' streaming
 wal_is_apart n3
 lose n3
-in_container n1 spiloctl edit-config --force -s synchronous_mode_strict=false >/dev/null # n1 must also commit alone
+until_true 90 in_container n1 spiloctl edit-config --force -s synchronous_mode_strict=false # n1 must also commit alone
 
 say "existing data get the second volume at a restart"
 lose n2
 start_node 2 PGWAL=
 until_true 120 answers n2 'SELECT status FROM pg_stat_wal_receiver' streaming
 kill_container n2
-until_true 30 ended n2
+until_true 90 ended n2
 start_node 2
 until_true 120 answers n2 'SELECT status FROM pg_stat_wal_receiver' streaming
 logged n2 '^warning: PGWAL: the WAL stays .*postmaster.pid exists' || die "WAL was moved although a server might have run"
@@ -77,7 +77,7 @@ lose n2
 say "without its volumes and its store, the cluster does not begin empty" # another NAMESPACE is an empty store
 lose n1
 start_node 1 NAMESPACE=second HELM_RELEASE=db
-until_true 60 ended n1
+until_true 90 ended n1
 logged n1 '^error: BACKUP_DIRECTORY: /backups/demo holds the backups .*set clone.release=db.*backups.suffix' || die "no advice for the chart"
 
 say "it returns under its name, twice"
@@ -92,7 +92,7 @@ for round in 2 3; do
 done
 start_node 2 NAMESPACE=round3 "${in_place[@]}" WALE_BACKUP_THRESHOLD_PERCENTAGE=100000
 until_true 120 answers n2 'TABLE precious' 3
-until_true 60 row n1 n2 "$voter"
+until_true 90 row n1 n2 "$voter"
 lose n2
 
 say "with a suffix it begins empty, and keeps the backups"

@@ -185,6 +185,11 @@ class BackupReader {
         field(BackupField::differential_schedule, "BACKUP_SCHEDULE_DIFF");
     options_.incremental_schedule =
         field(BackupField::incremental_schedule, "BACKUP_SCHEDULE_INCR");
+    auto& verify = options_.verify_schedule;
+    verify = field(BackupField::verify_schedule, "BACKUP_SCHEDULE_VERIFY");
+    if (verify.empty()) verify = "0 4 * * 0";
+    if (flag_of(verify) == false) verify.clear();
+    options_.verify_dir = field(BackupField::verify_dir, "BACKUP_VERIFY_DIR");
     options_.keep = number(names_.names[BackupField::keep] = "BACKUP_NUM_TO_RETAIN");
     options_.keep_days = number(names_.names[BackupField::keep_days] = "BACKUP_DAYS_TO_RETAIN");
     const auto* from_replica = find("WALG_BACKUP_FROM_REPLICA");

@@ -203,8 +203,8 @@ void set_declarations(Draft& draft) {
   if (file != nullptr) source.file = draft.path("DECLARATIONS_FILE");
   if (text != nullptr) source.text = *text;
   source.environment = draft.environment;
-  source.own_roles = {"spilo_router"};
-  for (const char* account : {"superuser", "replication", "rewind", "router"})
+  source.own_roles = {"spilo_router", "spilo_proxy"};
+  for (const char* account : {"superuser", "replication", "rewind", "router", "proxy"})
     source.own_roles.insert(
         draft.text(fmt::format("postgresql.authentication.{}.username", account)));
 

@@ -70,8 +70,9 @@ std::vector<Need> needs_of(const Draft& draft) {
       {"replication", draft.text(accounts + "replication.username")},
       {"postgres", rewind.empty() ? draft.text(accounts + "superuser.username") : rewind}};
 
-  if (const auto* router = draft.find(accounts + "router"))
-    out.push_back({"spilo_router", router->get_string("username", "spilo_router")});
+  for (const std::string name : {"router", "proxy"})
+    if (const auto* account = draft.find(accounts + name))
+      out.push_back({"spilo_router", account->get_string("username", "spilo_" + name)});
   return out;
 }
 

@@ -29,6 +29,8 @@ enum class BackupField {
   full_schedule,
   differential_schedule,
   incremental_schedule,
+  verify_schedule,
+  verify_dir,
   keep,
   keep_days,
   compression,
@@ -91,6 +93,7 @@ struct RepositoryOptions {
 struct BackupOptions {
   std::optional<RepositoryOptions> repository;  // none: the cluster makes no backups
   std::string full_schedule, differential_schedule, incremental_schedule;
+  std::string verify_schedule, verify_dir;  // of test restores
   std::optional<std::int64_t> keep, keep_days;
   std::string compression;
   std::optional<std::int64_t> upload_processes, download_processes;

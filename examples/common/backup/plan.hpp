@@ -55,8 +55,9 @@ struct Retention {
 
 struct Backups {
   Server server;
+  BackupOptions options;  // from which the plan was made
   Repository own;
-  std::optional<Schedule> full, differential, incremental;
+  std::optional<Schedule> full, differential, incremental, verify;
   bool from_replica = false;
   Retention retention;
   std::map<std::string, std::string> tool_options;  // as in BackupOptions

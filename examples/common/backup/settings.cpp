@@ -77,6 +77,7 @@ PlannedBackups plan_backups(const BackupOptions& options, const Server& server) 
   PlannedBackups out;
   auto& [plan, errors, warnings] = out;
   plan.server = server;
+  plan.options = options;
   if (!compress_type(options.compression))
     warnings.push_back({BackupField::compression,
                         fmt::format("is {}, which pgBackRest does not know, so zstd is used",
@@ -101,6 +102,12 @@ PlannedBackups plan_backups(const BackupOptions& options, const Server& server) 
       checked_schedule(options.differential_schedule, BackupField::differential_schedule, errors);
   plan.incremental =
       checked_schedule(options.incremental_schedule, BackupField::incremental_schedule, errors);
+  plan.verify = checked_schedule(options.verify_schedule, BackupField::verify_schedule, errors);
+  if (const auto& place = options.verify_dir;
+      !place.empty() &&
+      (!place.starts_with('/') || (place + "/").starts_with(server.data_dir + "/")))
+    errors.push_back(
+        {BackupField::verify_dir, "must be an absolute path outside of the data directory"});
   plan.from_replica = options.from_replica;
   return out;
 }

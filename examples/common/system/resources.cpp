@@ -7,6 +7,7 @@
 #include <fstream>
 #include <limits>
 #include <sstream>
+#include <utility>
 #include <vector>
 
 #include "common/system/files.hpp"
@@ -14,6 +15,10 @@
 namespace appliance {
 
 namespace {
+
+// The controller and its file, in versions 1 and 2 of control groups.
+constexpr std::pair<const char*, const char*> memory_limits[] = {
+    {"memory", "memory.limit_in_bytes"}, {"", "memory.max"}};
 
 // Returns the directories of this process's control group and of all groups above it. In a
 // container, the path from /proc/self/cgroup might not exist below the mount point. Then the mount
@@ -46,13 +51,32 @@ std::int64_t memory_mib(const std::string& root) {
   std::string word;
   for (double kib = 0; machine >> word;)
     if (word == "MemTotal:" && machine >> kib) bytes = kib * 1024;
-  for (const auto& [controller, file] :
-       {std::pair("memory", "memory.limit_in_bytes"), std::pair("", "memory.max")})
+  for (const auto& [controller, file] : memory_limits)
     for (const auto& group : control_groups(root, controller))
       if (const auto limit = leading_number(first_line(group + "/" + file)))
         bytes = std::min(bytes, *limit);
   return bytes == std::numeric_limits<double>::max() ? 0
                                                      : static_cast<std::int64_t>(bytes / 1048576);
+}
+
+std::optional<std::int64_t> memory_left_mib(const std::string& root) {
+  constexpr double no_limit = 1e18;  // version 1 shows a larger number
+  std::optional<std::int64_t> out;
+  for (const auto& [controller, file] : memory_limits)
+    for (const auto& group : control_groups(root, controller)) {
+      auto bytes = leading_number(first_line(group + "/" + file));
+      if (!bytes || *bytes > no_limit) continue;
+      const bool first_version = *controller != '\0';
+      std::ifstream statistics(group + "/memory.stat");
+      std::string name;
+      for (double used = 0; statistics >> name >> used;)
+        if (first_version ? name == "total_rss" || name == "total_shmem"
+                          : name == "anon" || name == "shmem" || name == "pagetables")
+          *bytes -= used;
+      const auto left = static_cast<std::int64_t>(std::max(*bytes, 0.0) / 1048576);
+      out = std::min(out.value_or(left), left);
+    }
+  return out;
 }
 
 int processors(const std::string& root) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 namespace appliance {
@@ -11,5 +12,9 @@ namespace appliance {
 // /sys.
 std::int64_t memory_mib(const std::string& root = "");
 int processors(const std::string& root = "");
+
+// Returns how much memory is left below the limits of the control groups, or nothing without a limit.
+// The cache of files counts as free.
+std::optional<std::int64_t> memory_left_mib(const std::string& root = "");
 
 }  // namespace appliance
