@@ -40,7 +40,7 @@ copy=$!
 until_true 90 logged n1 'the first backup begins when the replicas have been copied'
 ! logged n1 'the full backup to .* begins' || die "the backup did not wait for the copy"
 kill "$(pgrep -P "$copy")" || true
-start_node n2 10.77.0.12 BACKUP_SCHEDULE_VERIFY='* * * * *' PATRONI_LOG_TYPE=json
+start_node n2 10.77.0.12
 until_true 90 at_least n1 1 'full '
 until_true 90 row n1 n2 "$voter"
 ! logged n1 'archive command failed' || die "PostgreSQL tried to archive before the repository was prepared"
@@ -124,10 +124,6 @@ until_true 90 promoted
 until_true 90 at_least s1 1 'full '
 [ -z "$(find "$BACKUPS/demo/archive" -name '*.history')" ] || die "the standby cluster has archived into the repository of its source"
 kill_container s1
-
-say "meanwhile the replica has restored a backup as a test"
-until_true 240 logged n2 '^\{"message": "the backup .* is verified"'
-until_true 90 in_container n1 sh -c 'spiloctl list | grep "Last test restore: .* ago"'
 
 say "a leader that is lost in the middle of a backup"
 stop_container n2

@@ -7,7 +7,13 @@ done
 # shellcheck source=containers.sh
 source "$1/tests/appliance/containers.sh"
 archive=$2/appliance-image.tar
-remove_work() { end_everything; umount -Rq "$work/storage" || true; rm -rf --one-file-system "$work"; }
+group=/${work##*/}
+remove_work() {
+  end_everything
+  find /sys/fs/cgroup{,/*}"$group" -depth -type d -delete 2>/dev/null || true
+  umount -Rq "$work/storage" || true
+  rm -rf --one-file-system "$work"
+}
 trap remove_work EXIT
 unset CONTAINER_HOST CONTAINER_CONNECTION DOCKER_CONTEXT # they would lead to the user's own engine
 
@@ -69,6 +75,16 @@ load_images() {
   stand_in "$(named haproxy)" haproxy -c 'USER 99' -c 'CMD ["/usr/local/bin/haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]'
 }
 
+# In podman's own control group, all containers together have the CPU weight of one process, and starve beside other tests. So they get `group`,
+# with the weight of one process for each of ten containers.
+share_cpu() {
+  if [ -d /sys/fs/cgroup/cpu ]; then
+    mkdir "/sys/fs/cgroup/cpu$group" && echo 10240 >"/sys/fs/cgroup/cpu$group/cpu.shares"
+  else
+    mkdir "/sys/fs/cgroup$group" && echo 1000 >"/sys/fs/cgroup$group/cpu.weight"
+  fi || echo "the containers keep their low CPU weight"
+}
+
 # Lets `docker compose` use podman, and changes to a copy of the source tree, because the scripts write beside the compose file.
 use_compose() {
   load_images
@@ -76,6 +92,8 @@ use_compose() {
   cp "$appliance"/{README.md,compose.yaml,haproxy.cfg,secrets.sh,up.sh} "$work/source/examples/appliance"
   cd "$work/source" || exit
   appliance=$PWD/examples/appliance
+  share_cpu
+  sed -i "s,^x-service: .*,&\n  cgroup_parent: $group," "$appliance/compose.yaml"
   export DOCKER_HOST=unix://$work/podman.sock PGCONNECT_TIMEOUT=20 COMPOSE_HTTP_TIMEOUT=300
   podman system service --time 0 "$DOCKER_HOST" >"$work/service.log" 2>&1 &
   until_true 120 test -S "$work/podman.sock"

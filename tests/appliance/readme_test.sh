@@ -91,7 +91,8 @@ node=(-e SCOPE=demo -e SPILO_SQLITE_PATH=/home/postgres/pgdata/store.db -e PGPAS
 mapfile -t backups < <(variables '^BACKUP_DIRECTORY=')
 mapfile -t lost < <(variables '^CLONE_METHOD=.*SUFFIX')
 jobs=$(sed -n 's/^| `CRONTAB` .*`\(\["\)0 3\( .*"\]\)`.*/\1* *\2/p' "$page")
-podman run -d --name lost --network spilo_cluster -v spilo_backups:/backups "${node[@]}" "${backups[@]}" "${lost[@]}" -e "CRONTAB=$jobs" spilo-appliance
+podman run -d --name lost --cgroup-parent "$group" --network spilo_cluster \
+  -v spilo_backups:/backups "${node[@]}" "${backups[@]}" "${lost[@]}" -e "CRONTAB=$jobs" spilo-appliance
 
 soon logged rescue 'the leader with the lock'
 copy_back() { primary "$1" && try "$2" && is 1000 primary "SELECT count(*) FROM mytable"; } # copy_back MISTAKE PATTERN

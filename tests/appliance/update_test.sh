@@ -14,24 +14,30 @@ sql() { psql -p "$1" -XAtqc "$2"; }
 
 say "the compose file of release 0.4, without the router"
 mv compose.yaml present.yaml
-released compose.yaml >"$appliance/compose.yaml"
+released compose.yaml |
+  sed "s,^x-service: .*,&\n  cgroup_parent: $group," >"$appliance/compose.yaml"
 released .env >"$appliance/.env"
 docker compose up -d
 until_true 300 sql 5000 'INSERT INTO orders VALUES (0) ON CONFLICT DO NOTHING'
 until_true 180 is 1 sql 5001 'SELECT count(*) FROM orders'
 
 say "up.sh keeps data, passwords and ports, and adds the router"
-mv present.yaml compose.yaml
+sed 's/^  SCOPE: demo/&\n  BACKUP_SCHEDULE_VERIFY: "* * * * *"\n  PATRONI_LOG_TYPE: json/' \
+  present.yaml >compose.yaml
 ./up.sh || die "up.sh fails"
 for port in 5000 5001 6434 6435; do
   until_true 180 is 1 sql "$port" 'SELECT count(*) FROM orders'
 done
 PGUSER=postgres PGPASSWORD=change-me until_true 180 sql 5000 SELECT
 
-say "a test restore by hand, within the container's limits"
-until_true 300 inside n2 spilo-appliance verify </dev/null
+say "test restores within the container's limits: by the schedule, and by hand"
+until_true 300 inside n1 sh -c 'spiloctl list | grep "Last test restore: .* ago"' </dev/null
+for node in n1 n2 n3; do podman logs "$(id_of "$node")"; done >"$work/nodes.txt" 2>&1
+grep '^{"message": "the backup .* is verified"' "$work/nodes.txt" || die "no line in the log"
+until_true 300 inside n3 spilo-appliance verify </dev/null
 
-say "a new image"
+say "a new image, and other variables"
+mv present.yaml compose.yaml
 # A lease that ends on a busy machine would be no planned work.
 until_true 180 inside n1 spiloctl edit-config --force -s ttl=120 -s retry_timeout=30 </dev/null
 podman commit -q --change LABEL=new=yes "$(podman create spilo-appliance)" spilo-appliance
