@@ -8,8 +8,8 @@ k() { kubectl --namespace "$namespace" "$@"; }
 h() { helm --namespace "$namespace" "$@"; }
 field() { k get "$1" -o "jsonpath={$2}"; } # field OBJECT PATH
 node_of() { field "pod/$1" .spec.nodeName; }
-query() { timeout 60 kubectl --namespace "$namespace" exec "service/${2:-db}" -- psql -XAtqc "$1"; } # query SQL [SERVICE]
-answers() { [ "$(query "$1" "${3:-db}")" = "$2" ]; }                                                  # answers SQL TEXT [SERVICE]
+query() { timeout 60 kubectl --namespace "$namespace" exec "service/${2:-db}" -- psql -d "${database:-postgres}" -XAtqc "$1"; } # query SQL [SERVICE]
+answers() { [ "$(query "$1" "${3:-db}")" = "$2" ]; } # answers SQL TEXT [SERVICE]
 leader() { k get pods -l app.kubernetes.io/instance=db,role=primary -o 'jsonpath={.items[*].metadata.name}'; }
 leader_is_not() { [[ $(leader) =~ ^db-[0-9]+$ ]] && [ "${BASH_REMATCH[0]}" != "$1" ]; }
 timeline() { query "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int"; }
@@ -67,7 +67,7 @@ while sleep 0.2; do printf '%s\n' 'INSERT INTO demo DEFAULT VALUES RETURNING id 
 END
   await 120 goes_on 0
 }
-confirmed() { k logs --timestamps client | grep -E ' [-0-9a-f]{36}$'; } # a line for each row: TIME ID
+confirmed() { k logs --timestamps "${client:-client}" | grep -E ' [-0-9a-f]{36}$'; } # a line for each row: TIME ID
 rows() { confirmed | wc -l; }
 goes_on() { [ "$(rows)" -gt $(($1 + 20)) ]; }
 

@@ -72,6 +72,8 @@ struct NodeWatch::Shared {
   std::vector<std::string> listed;  // the URLs in the last answer
   std::optional<Client::State> news;
   Time answered = clock_now();
+  std::set<std::string> configured;  // origins
+  Time configured_answered{};
   Values problems;  // by origin
 };
 
@@ -123,8 +125,14 @@ class NodeWatch::Asker {
     // answer is sure to show no older state, which could lead back to a former primary.
     if (!state || sent_ < shared_->answered || shared_->closed) return;
     shared_->answered = clock_now();
-    shared_->listed.clear();
-    for (const auto& member : state->members) shared_->listed.push_back(member.api_url);
+    // A Pod of another cluster with this name can get the address of a member. Its list would keep
+    // that address in use for ever, so the configured nodes have the last word.
+    if (shared_->configured.contains(origin_)) shared_->configured_answered = shared_->answered;
+    if (shared_->configured.contains(origin_) ||
+        shared_->answered - shared_->configured_answered > nodes_lost_after) {
+      shared_->listed.clear();
+      for (const auto& member : state->members) shared_->listed.push_back(member.api_url);
+    }
     shared_->news = std::move(state);
     shared_->on_answer();
   }
@@ -178,6 +186,7 @@ void NodeWatch::follow(const Settings& settings, bool urgent) {
   shared_->tls.key_file = settings.account.sslkey;
 
   std::set<std::string> wanted(settings.nodes.begin(), settings.nodes.end());
+  shared_->configured = wanted;
   const bool needs_tls = std::ranges::all_of(
       settings.nodes, [](const std::string& node) { return node.starts_with("https:"); });
   for (const auto& text : shared_->listed)

@@ -42,7 +42,7 @@ check_chart() {
     die "the rules select another job"
   [ "$(grep -c '"release":"metrics"' "$work/objects")" = 3 ] || die "monitoring.labels has no effect"
   grep -q 'runbook_url: https://git.example/spilo/libspilo/manual/troubleshooting.md#' "$work/rules.yml" || die "monitoring.manualUrl has no effect"
-  render nodes=1
+  render nodes=1,router.enabled=false
   ! grep SpiloRouter "$work/rules.yml" || die "a release without routers has their alerts"
   ! grep SpiloNoFailoverCandidate "$work/rules.yml" || die "a single node would have this alert for ever"
 }

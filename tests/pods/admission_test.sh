@@ -73,6 +73,16 @@ for wish in "patch configmap/other-leader" "patch configmap/db-env" "delete conf
   same "$wish" "$(may "${wish% *}" "${wish#* }")" no
 done
 
+say "a router can evict Pods, but change none"
+account=db-router
+same "an eviction" "$(may create pods --subresource eviction)" yes
+for wish in "patch pod/db-0" "delete pod/db-0" "patch configmap/db-leader" "get secrets"; do
+  same "$wish" "$(may "${wish% *}" "${wish#* }")" no
+done
+
+say "a router that the user has not asked for does not bypass new rules of pg_hba"
+helm_refuses "router.settings.access" upgrade db "$chart" --set 'settings.postgresql.pg_hba={hostssl all app 10.1.0.0/16 md5}'
+
 say "the rollout can replace only the nodes of its own cluster"
 account=db-rollout
 same "own Pod" "$(may delete pod/db-0)" yes

@@ -4,7 +4,7 @@ set -euo pipefail
 # shellcheck source=checks.sh
 source "$(dirname "$0")/checks.sh"
 in_cluster 1
-install() { h install "$1" "$chart" --set "nodes=1,resources=null,$2" --wait --timeout 10m >/dev/null; }
+install() { h install "$1" "$chart" --set "nodes=1,resources=null,router.enabled=false,$2" --wait --timeout 10m >/dev/null; }
 
 say "backups go to a claim"
 k create -f - <<<'{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "shared"},

@@ -65,8 +65,10 @@ has() {
 has backups.repository=s3://b/p/,backups.retain=0 '"WALG_S3_PREFIX": "s3://b/p/shop-db"' '"BACKUP_NUM_TO_RETAIN": "0"'
 has backups.repository=azure://c,clone.release=db,clone.namespace=old '"CLONE_WALG_AZ_PREFIX": "azure://c/old-db"'
 has env.AWS_WEB_IDENTITY_TOKEN_FILE=/token '"AWS_WEB_IDENTITY_TOKEN_FILE": "/token"'
-has synchronousMode=false '\"synchronous_mode\":false'
-has nodes=3 '\"dcs\":{}'
+has synchronousMode=false '\"dcs\":{\"synchronous_mode\":false}'
+has nodes=2 '\"dcs\":{}'
+has nodes=3 '\"dcs\":{\"silence_timeout\":\"500ms\"}'
+has settings.silence_timeout=0 '\"dcs\":{\"silence_timeout\":0}'
 has backups.repository=s3://b,clone.release=db '"CLONE_IN_PLACE": "true"' '"CLONE_WALG_S3_PREFIX": "s3://b/shop-db"'
 has backups.repository=s3://b,backups.suffix=-3,clone.release=db,clone.suffix=-2 '"WALG_S3_PREFIX": "s3://b/shop-db-3"' \
   '"CLONE_WALG_S3_PREFIX": "s3://b/shop-db-2"'
@@ -90,6 +92,30 @@ shows files.yaml roles.gone=null '\"roles\":{}'
 shows roles.yaml roles.shop.login=true "immutable: true"
 shows roles.yaml "roles.O'Neil x.login=true" '"name":"db-role-o-neil-x"' "\"user\":\"$(printf "O'Neil x" | base64)\""
 
+say "a new release has the router, unless that needs more values"
+has_router() { [[ $("$helm" template db "$chart" --set "$1") = *"kind: Deployment"* ]] && echo yes || echo no; }
+rules='settings.postgresql.pg_hba={hostssl all app 10.1.0.0/16 md5}'
+for values in nodes=1 "${rules/10.1.0.0\/16/all}" "$rules,router.settings.access={hostssl all app 10.1.0.0/16 md5}"; do
+  same "a router with $values" "$(has_router "$values")" yes
+done
+for values in router.enabled=false "$rules" passwordSecret=own env.STANDBY_HOST=other parameters.ssl=off; do
+  same "a router with $values" "$(has_router "$values")" no
+done
+
+say "each URI has timeouts, and leads where its role can log in"
+uri_is() { # uri_is VALUES KEY PATTERN
+  local uri
+  uri=$("$helm" template db "$chart" --set "$1" --show-only templates/roles.yaml | sed -n 's/^data: //p' | tail -n 1 | jq -r ".[\"$2\"] | @base64d")
+  # shellcheck disable=SC2053
+  [[ $uri = $3 ]] || die "$1 gives the $2 $uri"
+}
+direct='*@db.default.svc:5432/*tcp_user_timeout=*target_session_attrs=primary'
+uri_is roles.shop.login=true uri '*@db-router.default.svc:6434/*tcp_user_timeout=*'
+uri_is roles.shop.login=true router-read-uri '*:6435/*tcp_user_timeout=*'
+uri_is roles.shop.login=true,router.enabled=false uri "$direct"
+uri_is roles.shop.replication=true uri "$direct"
+uri_is 'roles.shop.memberOf={z},roles.z.login=false,roles.z.memberOf={pg_read_server_files}' uri "$direct"
+
 say "the pooled ports are a choice"
 routed() { "$helm" template db "$chart" --set "router.enabled=true,networkPolicy.enabled=true,roles.shop.login=true,$1"; }
 objects=$(routed router.settings.pool_size=5,router.service.nodePort=30000)
@@ -110,7 +136,7 @@ shows rollout.yaml nodes=3 'serviceAccountName: db.spilo-check' # Helm would del
 
 say "a change that needs no restart leaves the Pods alone"
 nodes() { "$helm" template db "$chart" --set "$1" --show-only templates/nodes.yaml | sed -n '/^  template:/,$p'; }
-same "the template of the Pods" "$(nodes router.enabled=true,roles.readers.login=false,databases.shop.owner=readers,parameters.work_mem=8MB,settings.ttl=20)" \
+same "the template of the Pods" "$(nodes router.enabled=false,roles.readers.login=false,databases.shop.owner=readers,parameters.work_mem=8MB,settings.ttl=20)" \
   "$(nodes nodes=3)"
 
 say "--reuse-values knows only the defaults of chart 0.3"

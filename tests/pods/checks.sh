@@ -12,11 +12,11 @@ skip_without_cluster() {
   export IMAGE_ROOT=${IMAGE_ROOT:-$build/appliance}
 }
 
-# in_cluster NODES: starts this test again inside of a new cluster. There it creates the namespace, with the policy `restricted`.
+# in_cluster NODES [ARGUMENT…]: starts this test again inside of a new cluster. There it creates the namespace, with the policy `restricted`.
 in_cluster() {
   if ! is_inside_cluster; then
     skip_without_cluster "$1"
-    exec "$cluster" run "$1" "$0" "$build"
+    exec "$cluster" run "$1" "$0" "$build" "${@:2}"
   fi
   make_namespace
   trap '[ $? = 0 ] || show_trouble' EXIT
@@ -29,11 +29,11 @@ make_parent() {
   echo 'dependencies: [{name: spilo, version: ">0.0.0", condition: spilo.enabled}]' >>"$1/Chart.yaml"
 }
 
-# released_chart DIRECTORY: unpacks chart 0.3 from the git history, or ends the test with status 77.
+# released_chart DIRECTORY COMMIT: unpacks the chart of this release from the git history, or ends the test with status 77.
 released_chart() {
   mkdir -p "$1"
-  git -c safe.directory='*' -C "$examples/.." archive b4a4e7db:examples/kubernetes/chart | tar -x -C "$1" ||
-    { echo "skipped: git can't read the release b4a4e7db here; use a full clone"; exit 77; }
+  git -c safe.directory='*' -C "$examples/.." archive "$2:examples/kubernetes/chart" | tar -x -C "$1" ||
+    { echo "skipped: git can't read the release $2 here; use a full clone"; exit 77; }
 }
 
 # helm_refuses TEXT ARGUMENT…: Helm fails with a message that has TEXT.

@@ -5,7 +5,7 @@ set -euo pipefail
 # shellcheck source=checks.sh
 source "$(dirname "$0")/checks.sh"
 in_cluster 3
-h install db "$chart" --set synchronousMode=false --wait --timeout 10m >/dev/null
+h install db "$chart" --set synchronousMode=false,router.enabled=false --wait --timeout 10m >/dev/null
 await 300 is_whole 3
 
 # Each node gives its Pods the addresses from 2 on. The writer also tries those of later Pods.

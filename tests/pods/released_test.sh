@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# released_test.sh BUILD_DIR: releases of chart 0.3 upgrade in place, also as a dependency. Both charts use the image of this build.
+# released_test.sh BUILD_DIR: releases of the charts 0.3 and 0.5 upgrade in place. All charts use the image of this build.
 set -euo pipefail
 # shellcheck source=checks.sh
 source "$(dirname "$0")/checks.sh"
 in_cluster 1
 cd "${CLUSTER:?}"
-released_chart old
+released_chart old b4a4e7db
 identity() { field pvc '.items[*].metadata.uid' && field secret/db-passwords .data && query "SELECT system_identifier FROM pg_control_system()"; }
 
 say "install chart 0.3; an application has its data in one of the ConfigMaps"
@@ -36,6 +36,20 @@ commands=$(h get notes db | grep ' delete ')
 uninstall db
 eval "$commands"
 same "what is left" "$(k get pvc,secret,configmap -o name | xargs)" "configmap/db-config configmap/kube-root-ca.crt"
+
+say "a release of chart 0.5 keeps its addresses until the router is switched on"
+released_chart last 05f38def
+k delete configmap db-config
+values=(--set "nodes=2,resources=null,roles.app.login=true")
+h install db last "${values[@]}" --wait --timeout 10m >/dev/null
+uri=$(secret_of db-role-app uri)
+h upgrade db "$chart" "${values[@]}" --wait --timeout 10m >/dev/null
+same "the uri" "$(secret_of db-role-app uri)" "$uri"
+same "routers" "$(k get deployments -o name)" ""
+upgrade --set router.enabled=true
+[[ $(secret_of db-role-app uri) = *@db-router.*tcp_user_timeout* ]] || die "the uri does not lead to the router"
+for address in "$uri" "$(secret_of db-role-app uri)"; do await 60 k exec db-0 -- psql "$address" -c "SELECT 1"; done
+uninstall db
 
 say "a dependency keeps its name, and a new one leaves that name to its parent"
 make_parent shop

@@ -20,7 +20,7 @@ evict() {
 }
 
 say "install"
-h install db "$chart" --set "synchronousMode=quorum,router.enabled=true,$patient" --wait --timeout 10m >/dev/null
+h install db "$chart" --set "$patient" --wait --timeout 10m >/dev/null
 run_client PGPASSWORD_APP <<'SCRIPT'
 export PGHOST=db-router PGPORT=6434 PGUSER=app
 until pgbench --initialize --quiet >/dev/null 2>&1; do sleep 1; done

@@ -1,6 +1,7 @@
 // The decisions of spilo-rollout.
 #include <doctest/doctest.h>
 
+#include "rollout/peers.hpp"
 #include "rollout/pods.hpp"
 #include "rollout/volumes.hpp"
 
@@ -213,6 +214,35 @@ TEST_CASE("the rolling restart waits for a leader, for stopping Pods and for the
 
   pods[0].terminating = true;
   CHECK(obstacle(pods, state, plan).starts_with("db-0"));
+}
+
+TEST_CASE("a router is lost only if it has answered before, and is still in its Service") {
+  const Peer known{"r-a", "1", "n1", "10.0.0.1", true}, unheard{"r-b", "2", "n2", "10.0.0.2", true};
+  Silences silences;
+  const auto miss = [&](int rounds) {
+    for (int round = 0; round < rounds; ++round) silences.count({known, unheard}, {});
+  };
+  for (int stall = 0; stall < 2; ++stall) {
+    silences.count({known, unheard}, {known.address});
+    miss(Silences::limit - 1);
+    CHECK_FALSE(silences.is_lost(known));
+  }
+  miss(2);
+  CHECK(silences.is_lost(known));
+  CHECK_FALSE(silences.is_lost(unheard));
+  CHECK_FALSE(silences.is_lost({"r-a", "1", "n1", "10.0.0.1", false}));
+  CHECK_FALSE(silences.is_lost({"r-a", "1", "n1", "10.0.0.9", true}));
+  CHECK_FALSE(silences.is_lost({"r-c", "3", "n1", "10.0.0.1", true}));
+}
+
+TEST_CASE("only a running node on a third machine shows that a router is not cut off itself") {
+  const auto nodes = peers_in(parsed(R"({"items": [
+    {"spec": {"nodeName": "n1"}, "status": {"podIP": "a"}},
+    {"spec": {"nodeName": "n2"}, "status": {"podIP": "b"}},
+    {"spec": {"nodeName": "n3"}, "status": {"podIP": "c"}},
+    {"spec": {"nodeName": "n4"}, "status": {"podIP": "d"}, "metadata": {"deletionTimestamp": "t"}},
+    {"spec": {"nodeName": "n5"}}]})"));
+  CHECK(witnesses(nodes, "n1", {"r-a", "1", "n2", "e"}) == Addresses{"c"});
 }
 
 }  // namespace

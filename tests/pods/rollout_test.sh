@@ -151,7 +151,7 @@ single_node() {
 
 say "install"
 make_broken_image
-h install db "$chart" --set "synchronousMode=quorum,parameters.max_connections=200,$patient" --timeout 10m >/dev/null
+h install db "$chart" --set "synchronousMode=quorum,parameters.max_connections=200,router.enabled=false,$patient" --timeout 10m >/dev/null
 same "servers after the install" "$(on_each "SELECT 1")" "1 1 1"
 start_client
 for part in parameters refusals volumes order broken_image degraded scaling single_node; do "$part"; done

@@ -16,6 +16,8 @@ password=$(eval "$(grep PGPASSWORD_APP <<<"$notes")")
 recovers() { [ "$(k exec db-0 -- env "PGPASSWORD=$password" psql -h "$1.$namespace.svc" -U app -XAtc 'SELECT pg_is_in_recovery()')" = "$2" ]; }
 await 60 recovers db f
 await 60 recovers db-replicas t
+await 60 k exec db-0 -- env "PGPASSWORD=$password" psql "$(grep -o 'host=db-router.*' <<<"$notes")" -c "SELECT 1"
+same "silence_timeout" "$(k exec db-0 -- spiloctl show-config -f json | jq .silence_timeout)" '"500ms"'
 same "evictions that the budget allows" "$(field pdb/db .status.disruptionsAllowed)" 1
 await 60 answers "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'" 2
 await 60 k exec db-0 -- spiloctl doctor --accept guard-priority,wal-archive
@@ -53,6 +55,6 @@ same "failed probes of the primary" "$failed_probes" 0
 await 300 is_whole 3
 await 60 goes_on "$(rows)"
 same "start of the primary" "$(query "SELECT pg_postmaster_start_time()")" "$started"
-same "restarts of containers" "$(field pods '.items[*].status.containerStatuses[0].restartCount')" "0 0 0 0"
+same "restarts of containers" "$(field pods '.items[*].status.containerStatuses[0].restartCount')" "0 0 0 0 0 0"
 same "lost rows" "$(lost_rows)" 0
 say "done"

@@ -22,6 +22,7 @@ k create secret generic own --from-literal 'password=my own'
 use_certificate first
 cat >values.yaml <<'END'
 nodes: 2
+router: {enabled: false}
 resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {cpu: 2, memory: 256Mi}}
 walVolume: {enabled: true, size: 1Gi}
 tls: {secretName: certificate}

@@ -240,6 +240,16 @@ TEST_CASE("proxy: only the right password passes") {
   }
 }
 
+TEST_CASE("proxy: the timeouts of a URI for libpq do not reach the server") {
+  const auto passed = [](const std::string& name) {
+    const auto body = int32(protocol_3_0) + "user\0app\0"s + zero_ended(name) + "2\0\0"s;
+    return Startup(body).identity.startup.find(name) != std::string::npos;
+  };
+  CHECK(passed("statement_timeout"));
+  for (const char* name : {"connect_timeout", "tcp_user_timeout", "keepalives_idle"})
+    CHECK(!passed(name));
+}
+
 TEST_CASE("proxy: the access rules see the name that the server will use") {
   const std::string name(longest_name, 'a');
   CHECK(Startup(startup_of(name + "b")).identity.user == name);

@@ -53,10 +53,9 @@ print_config SCOPE=demo ETCD3_HOSTS=10.0.0.9:2379 >image
 check image "${of_image[@]}"
 
 helm=$(kubernetes_program helm) || { echo "helm is missing, so the chart is left out"; exit 0; }
-KUBECONFIG=/dev/null "$helm" template demo "$top/examples/kubernetes/chart" \
-  --set router.enabled=true >objects
+KUBECONFIG=/dev/null "$helm" template demo "$top/examples/kubernetes/chart" >objects
 login=$(sed -n 's/.*RESTAPI_LOGIN, value: "\([a-z]*\)".*/\1/p' objects)
 configuration=$(sed -n 's/\\//g; s/^  SPILO_CONFIGURATION: "\(.*\)"$/\1/p' objects)
 print_config SCOPE=demo "RESTAPI_LOGIN=$login" "SPILO_CONFIGURATION=$configuration" >chart
-check chart "${of_image[@]}"
+check chart "${of_image[@]}" silence_timeout
 grep -qF '\"pooling\": false' objects || die "the chart opens the pooled ports"

@@ -80,17 +80,19 @@ replicaService: {type: ClusterIP, labels: {}, annotations: {}}
 networkPolicy:
   enabled: false
   clients: [] # may reach PostgreSQL and the routers; empty: all Pods of the namespace
+  sidecars: [] # Pods with a router of their own; they may reach PostgreSQL and the agents' port 8008
   monitoring: [] # may reach the agents' port 8008 and the routers' port 8009
   extraIngress: [] # further rules for the nodes, such as one for the port of a sidecar
 
 tls:
   secretName: "" # a Secret of the type kubernetes.io/tls, for nodes and routers; empty: self-signed certificates
 
-# The recommended address: it moves sessions to the next primary. Its Service is NAME-router, with port 6434, and 6435 for reads.
+# The address for applications: it moves sessions to the next primary. Its Service is NAME-router, with port 6434, and 6435 for reads.
 router:
-  enabled: false
+  # enabled: true # unset: a new release gets the router, and an installed one keeps what it has. README.md has the exceptions
   # pooling: true # adds ports 6432 and 6433, which pool transactions. Unset: a release keeps these ports if it has them
   replicas: 2
+  evictSilent: true # the routers evict one whose machine is silent for 2 s. They then have the right to evict any Pod of the namespace
   image: "" # empty: `image`. A router that restarts ends its connections, so set this to keep routers out of an upgrade of the nodes
   settings: {} # keys of the router's section `router`, such as {max_clients: 200, access: [hostssl shop app all scram-sha-256]}
   resources: {} # empty: small amounts of each kind that `resources` has
@@ -107,7 +109,7 @@ hooks:
   podAnnotations: {}
 
 # Name of your own Secret with the keys PGPASSWORD_SUPERUSER, PGPASSWORD_STANDBY and, for the role `app`, PGPASSWORD_APP.
-# With the router it also needs SPILO_ROUTER_PASSWORD.
+# The router needs SPILO_ROUTER_PASSWORD, and sidecars need SPILO_PROXY_PASSWORD.
 # Empty: the chart generates them. `helm template` can't read the old passwords, so tools that use it need this value.
 passwordSecret: ""
 

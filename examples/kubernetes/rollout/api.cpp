@@ -36,7 +36,7 @@ struct Api::Impl {
     std::optional<spilo::Result<net::HttpResponse>> out;
     boost::asio::co_spawn(
         io,
-        http.request(access.server, std::move(request), clock.now() + 30s),
+        http.request(access.server, std::move(request), clock.now() + std::min(patience, 30s)),
         [&](const std::exception_ptr& failure, spilo::Result<net::HttpResponse> response) {
           if (failure) std::rethrow_exception(failure);
           out = std::move(response);
@@ -46,13 +46,16 @@ struct Api::Impl {
     return std::move(*out);
   }
 
+  std::chrono::seconds patience{};
   kubernetes::Access access = access_of_pod();
   boost::asio::io_context io{1};
   spilo::SystemClock clock{io.get_executor()};
   net::HttpClient http{io.get_executor(), clock, {.tls = access.tls}};
 };
 
-Api::Api() : impl_(std::make_unique<Impl>()) {}
+Api::Api(std::chrono::seconds patience) : impl_(std::make_unique<Impl>()) {
+  impl_->patience = patience;
+}
 Api::~Api() = default;
 
 json::Value Api::call(const std::string& method,
@@ -66,7 +69,7 @@ json::Value Api::call(const std::string& method,
   request.header("Content-Type",
                  method == "PATCH" ? "application/merge-patch+json" : "application/json");
 
-  for (const auto until = impl_->clock.now() + 2min;; pause()) {
+  for (const auto until = impl_->clock.now() + impl_->patience;; pause()) {
     const auto response = impl_->send(request);
     const int status = response ? response->status() : 0;
     if (std::ranges::count(expected, status) > 0) return {};
@@ -82,8 +85,8 @@ json::Value Api::call(const std::string& method,
                                      : parsed  ? parsed->get_string("message")
                                                : fmt::format("status {}", status));
     if (status >= 400 && status < 500 && status != too_many_requests) throw Refusal(problem);
-    if (impl_->clock.now() >= until) throw std::runtime_error(problem);
     impl_->http.leave(impl_->access.server);
+    if (impl_->clock.now() >= until) throw std::runtime_error(problem);
   }
 }
 
@@ -93,6 +96,15 @@ void Api::remove(Kind kind,
                  const char* propagation) {
   const auto options = nested("preconditions.uid", uid).set("propagationPolicy", propagation);
   call("DELETE", kind, "/" + name, options, {not_found, conflict});
+}
+
+bool Api::evict(const std::string& name, const std::string& uid) {
+  auto eviction = nested("deleteOptions.preconditions.uid", uid);
+  eviction.set("apiVersion", "policy/v1")
+      .set("kind", "Eviction")
+      .set("metadata", nested("name", name));
+  const auto path = "/" + name + "/eviction";
+  return !call("POST", pods, path, eviction, {not_found, conflict, too_many_requests}).is_null();
 }
 
 void Api::pause() {

@@ -24,14 +24,15 @@ enum Status { not_found = 404, conflict = 409, too_many_requests = 429 };
 
 class Api {
  public:
-  Api();
+  // A request that the server does not handle is repeated for `patience`.
+  explicit Api(std::chrono::seconds patience = std::chrono::minutes(2));
   ~Api();
   Api(const Api&) = delete;
   Api& operator=(const Api&) = delete;
 
   // `rest` follows the kind in the path, such as "/db-0". A PATCH is a JSON merge patch. Returns null
-  // for a status in `expected`, and throws Refusal for another refusal. A request that the server
-  // does not handle is repeated for two minutes, so it must be idempotent.
+  // for a status in `expected`, and throws Refusal for another refusal. The request can be
+  // repeated, so it must be idempotent.
   json::Value call(const std::string& method,
                    Kind kind,
                    const std::string& rest,
@@ -43,6 +44,8 @@ class Api {
   }
   // Deletes this very object, not a later one of its name.
   void remove(Kind kind, const std::string& name, const std::string& uid, const char* propagation);
+  // Evicts this very Pod. Returns false if it is gone, or its disruption budget refuses.
+  bool evict(const std::string& name, const std::string& uid);
 
   // The time between two polls.
   void pause();

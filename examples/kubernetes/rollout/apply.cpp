@@ -195,16 +195,9 @@ class Rollout {
 
   // The disruption budget keeps this rollout and the drain of a machine from stopping two servers.
   void evict(const Pod& old) {
-    auto eviction = nested("deleteOptions.preconditions.uid", old.uid);
-    eviction.set("apiVersion", "policy/v1")
-        .set("kind", "Eviction")
-        .set("metadata", nested("name", old.name));
-
     // The budget follows the readiness probes, which lag behind the members.
     const auto until = Clock::now() + 5s;
-    const auto path = "/" + old.name + "/eviction";
-    while (api_.call("POST", pods, path, eviction, {not_found, conflict, too_many_requests})
-               .is_null()) {
+    while (!api_.evict(old.name, old.uid)) {
       if (Clock::now() >= until) throw NotYet("Kubernetes refuses the eviction of " + old.name);
       api_.pause();
     }

@@ -1,4 +1,4 @@
-// spilo-rollout: the program of the chart's Jobs. README.md tells how it works.
+// spilo-rollout: the chart's own program. README.md tells how it works.
 #include <unistd.h>
 
 #include <csignal>
@@ -8,6 +8,7 @@
 
 #include "common/system/rest_login.hpp"
 #include "rollout/release.hpp"
+#include "rollout/watch.hpp"
 
 namespace {
 
@@ -16,8 +17,10 @@ enum Exit { done = 0, refused = 1, usage = 2, interrupted = 3 };
 
 constexpr const char* help =
     "Usage: spilo-rollout check|apply FILE\n"
+    "       spilo-rollout watch CLUSTER MACHINE\n"
     "The Jobs of the Helm chart run this program before and after a change of the release.\n"
-    "FILE names the cluster and its store, as for spiloctl. The variable ROLLOUT has the plan.\n";
+    "FILE names the cluster and its store, as for spiloctl. The variable ROLLOUT has the plan.\n"
+    "`watch` runs beside a router, and evicts the other routers whose machines fall silent.\n";
 
 // Returns the first of these variables that is set, or null.
 const char* first_variable(std::initializer_list<const char*> names) {
@@ -41,7 +44,7 @@ void derive_rest_login() {
 
 int main(int argc, char** argv) try {
   const std::string_view command = argc > 1 ? argv[1] : "";
-  if (argc != 3 || (command != "check" && command != "apply")) {
+  if (command == "watch" ? argc != 4 : argc != 3 || (command != "check" && command != "apply")) {
     fmt::print(command == "--help" ? stdout : stderr, help);
     return command == "--help" ? done : usage;
   }
@@ -49,6 +52,7 @@ int main(int argc, char** argv) try {
   // Process 1 of a container ignores a signal that has no handler.
   std::signal(SIGTERM, [](int) { ::_exit(interrupted); });
   std::signal(SIGPIPE, SIG_IGN);
+  if (command == "watch") rollout::watch_routers(argv[2], argv[3]);
 
   const char* text = std::getenv("ROLLOUT");
   auto plan = rollout::parse_plan(text != nullptr ? text : "");

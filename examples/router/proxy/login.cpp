@@ -39,6 +39,12 @@ Verifier invented_verifier(const std::string& user) {
   return {"4096", spilo::base64(hmac(key, user).substr(0, 16)), random_bytes(32), random_bytes(32)};
 }
 
+// asyncpg, pgx and lib/pq send the options of a URI that they don't know as parameters.
+bool is_option_of_libpq(std::string_view name) {
+  return name == "connect_timeout" || name == "tcp_user_timeout" || name == "keepalives" ||
+         name == "keepalives_idle" || name == "keepalives_interval" || name == "keepalives_count";
+}
+
 [[noreturn]] void cannot_answer() {
   throw Refusal("28000",
                 "the router can't answer the server's authentication method; use scram-sha-256 in "
@@ -68,7 +74,7 @@ Startup::Startup(std::string_view body) {
     } else if (name.starts_with("_pq_.")) {
       unknown += zero_ended(name);
       ++unknown_count;
-    } else {
+    } else if (!is_option_of_libpq(name)) {
       passed += zero_ended(name) + zero_ended(value);
     }
   }

@@ -16,7 +16,7 @@ podLabels: {}
 podSecurityContext: {}
 replicaService: {type: ClusterIP}
 roles: {}
-router: {enabled: false, replicas: 2, settings: {}, service: {type: ClusterIP}}
+router: {replicas: 2, evictSilent: true, settings: {}, service: {type: ClusterIP}}
 securityContext: {}
 service: {type: ClusterIP}
 serviceAccount: {create: true}
@@ -33,6 +33,7 @@ walVolume: {size: 10Gi}
     {{- end }}
   {{- end }}
 {{- end }}
+{{- include "spilo.chooseRouter" . }}
 {{- end }}
 
 {{/* (list VALUES DEFAULTS). Sprig's `merge` would also replace `false`. */}}

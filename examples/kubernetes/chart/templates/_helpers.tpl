@@ -28,6 +28,11 @@
 {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end }}
 {{- end }}
 
+{{/* Not empty if the values make a standby cluster, whose leader is in recovery. */}}
+{{- define "spilo.isStandby" -}}
+{{- if or (.Values.settings | default dict).standby_cluster (.Values.env | default dict | keys | join " " | regexMatch "\\bSTANDBY_") }}true{{ end }}
+{{- end }}
+
 {{/* The labels that select the nodes. Kubernetes refuses a change of them. */}}
 {{- define "spilo.selector" -}}
 {{- dict "app.kubernetes.io/name" "spilo" "app.kubernetes.io/instance" (include "spilo.name" .) | toJson }}

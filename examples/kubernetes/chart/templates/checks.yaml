@@ -13,7 +13,7 @@
 {{- end }}
 
 {{- range $role, $values := .Values.roles }}
-  {{- if has $role (list (dig "PGUSER_SUPERUSER" "postgres" ($.Values.env | default dict)) (dig "PGUSER_STANDBY" "standby" ($.Values.env | default dict)) "spilo_router") }}
+  {{- if has $role (list (dig "PGUSER_SUPERUSER" "postgres" ($.Values.env | default dict)) (dig "PGUSER_STANDBY" "standby" ($.Values.env | default dict)) "spilo_router" "spilo_proxy") }}
     {{- fail (printf "the role %s belongs to the cluster itself, and can't be declared; remove it from `roles`" $role) }}
   {{- end }}
 {{- end }}

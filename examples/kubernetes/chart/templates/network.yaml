@@ -18,6 +18,9 @@ spec:
   ingress:
     - {from: {{ toJson $own }}, ports: [{port: 5432}, {port: 8008}, {port: 8432}]} # 8432: backups from a replica
     - {from: {{ toJson $clients }}, ports: [{port: 5432}]}
+    {{- with .sidecars }}
+    - {from: {{ toJson . }}, ports: [{port: 5432}, {port: 8008}]}
+    {{- end }}
     {{- with .monitoring }}
     - {from: {{ toJson . }}, ports: [{port: 8008}]}
     {{- end }}
@@ -38,6 +41,7 @@ spec:
         {{- range include "spilo.routerPorts" $ | fromJsonArray }}
         - {port: {{ .port }}}
         {{- end }}
+    - {from: [{podSelector: {matchLabels: {{ toJson $routers }}}}], ports: [{port: 8009}]} # the routers probe each other
     {{- with .monitoring }}
     - {from: {{ toJson . }}, ports: [{port: 8009}]}
     {{- end }}

@@ -57,6 +57,9 @@ spec:
             {{- include "spilo.zoneVariable" . | nindent 12 }}
             - {name: RESTAPI_LOGIN, value: {{ dig "RESTAPI_LOGIN" true (.Values.env | default dict) | quote }}} # in addition to the chart's allowlist
             - {name: PGPASSWORD_APP, valueFrom: {configMapKeyRef: {name: {{ $name }}-files, key: PGPASSWORD_APP, optional: true}}}
+            {{- if not .Values.passwordSecret }}
+            - {name: SPILO_PROXY_PASSWORD, valueFrom: {secretKeyRef: {name: {{ $name }}-sidecar, key: SPILO_PROXY_PASSWORD, optional: true}}}
+            {{- end }}
             # The paths stand beside their mounts: an old Pod whose container restarts already reads the new ConfigMap.
             - {name: AGENT_CONFIGURATION_FILE, value: /etc/spilo/files/agent.json}
             - {name: DECLARATIONS_FILE, value: /etc/spilo/files/declarations.json}

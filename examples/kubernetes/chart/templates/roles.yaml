@@ -8,6 +8,11 @@
     {{- $mounted = append $mounted (dig "secret" "name" "" .) }}
   {{- end }}
 {{- end }}
+{{- $privileged := include "spilo.privilegedRoles" . | fromJsonArray }}
+{{- $queries := dict }}
+{{- range list "router" "direct" }}
+  {{- $_ := set $queries . (include "spilo.clientOptions" (list $ .) | replace " " "&" | print "sslmode=require&") }}
+{{- end }}
 
 {{- range $role, $login := include "spilo.logins" . | fromJson }}
 {{- if $login.generated }}
@@ -38,16 +43,29 @@
 {{- $database := first $owned | default (eq $role $defaultRole | ternary (dig "PGDATABASE_APP" $role $env | toString) "postgres") }}
 {{- $uri := printf "postgresql://%s:%s@" (include "spilo.escaped" $role) (include "spilo.escaped" $password) }}
 {{- $path := include "spilo.escaped" $database }}
-{{- $host := printf "%s.%s.svc" $name $.Release.Namespace }}
-{{- $texts := dict "host" $host "port" "5432" "user" $role "password" $password "dbname" $database
-      "uri" (printf "%s%s:5432/%s?sslmode=require" $uri $host $path) }}
+{{- $router := printf "%s-router.%s.svc" $name $.Release.Namespace }}
+{{- $isAdmitted := not (has $role $privileged) }}
+{{- $kind := and $.Values.router.enabled $isAdmitted | ternary "router" "direct" }}
+{{- $host := eq $kind "router" | ternary $router (printf "%s.%s.svc" $name $.Release.Namespace) }}
+{{- $port := eq $kind "router" | ternary "6434" "5432" }}
+{{- $options := get $queries $kind }}
+{{- /* The `uri` of chart 0.5 leads to the nodes, and has no timeouts. Some drivers fail there with the options of libpq, and an
+       existing router may refuse the role. So that key changes only when the router is switched on, or when the user removes it. */}}
+{{- if and (dig "data" "uri" "" $old | b64dec | hasSuffix "?sslmode=require") (or (eq $kind "direct") (dig "data" "router-uri" "" $old)) }}
+  {{- $host = printf "%s.%s.svc" $name $.Release.Namespace }}
+  {{- $port = "5432" }}
+  {{- $options = "sslmode=require" }}
+{{- end }}
+{{- $texts := dict "host" $host "port" $port "user" $role "password" $password "dbname" $database
+      "uri" (printf "%s%s:%s/%s?%s" $uri $host $port $path $options)
+      "sidecar-uri" (printf "%s127.0.0.1:6434/%s?sslmode=disable" $uri $path) }}
 {{- if $.Values.router.enabled }}
   {{- $ports := dict "router-uri" "6434" "router-read-uri" "6435" }}
   {{- if include "spilo.routerPools" $ }}
     {{- $_ := set $ports "router-transaction-uri" "6432" }}
   {{- end }}
   {{- range $key, $port := $ports }}
-    {{- $_ := set $texts $key (printf "%s%s-router.%s.svc:%s/%s?sslmode=require" $uri $name $.Release.Namespace $port $path) }}
+    {{- $_ := set $texts $key (printf "%s%s:%s/%s?%s" $uri $router $port $path $queries.router) }}
   {{- end }}
 {{- end }}
 {{- $data := dict }}

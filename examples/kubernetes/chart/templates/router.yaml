@@ -4,7 +4,8 @@
 {{- $name := include "spilo.name" $ }}
 {{- $metadata := include "spilo.metadata" (list $ "-router") }}
 {{- $selector := dict "matchLabels" (include "spilo.selectorOf" (list $ "router") | fromJson) }}
-{{- $settings := mergeOverwrite (dict "access" (list "hostssl all all all scram-sha-256") "shutdown_timeout" 30) .settings }}
+{{- $watches := and (gt (int .replicas) 1) .evictSilent }}
+{{- $settings := mergeOverwrite (dict "access" (list "hostssl all all all scram-sha-256") "shutdown_timeout" 120) .settings }}
 {{- $fixed := dict "listen" "*" "status_listen" "*:8009" "run_dir" "/dev/shm/router" "certfile" "/etc/spilo/tls/tls.crt" "keyfile" "/etc/spilo/tls/tls.key" }}
 {{- $_ := set $settings "pooling" (include "spilo.routerPools" $ | eq "true") }}
 {{- $configuration := dict "scope" $name "kubernetes" (include "spilo.store" $ | fromJson) "router" (merge $fixed $settings)
@@ -50,6 +51,10 @@ rules:
   - {apiGroups: [""], resources: [configmaps], verbs: [get], resourceNames: [{{ $name }}-leader]}
   - {apiGroups: [""], resources: [configmaps], verbs: [list, watch]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
+  {{- if $watches }}
+  # Kubernetes can't limit this to the routers, whose names are random. It is the weakest right that takes a Pod out of a Service.
+  - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -87,16 +92,23 @@ spec:
       terminationGracePeriodSeconds: {{ add $settings.shutdown_timeout 15 }}
       affinity: {{ .affinity | default (include "spilo.helperAffinity" $ | fromJson) | toJson }}
       topologySpreadConstraints:
+        {{- /* If the old Pods counted in an upgrade, both new ones could land on the one machine without an old router. */}}
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-        - {topologyKey: {{ . }}, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {{ toJson $selector }}}
+        - {topologyKey: {{ . }}, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {{ toJson $selector }}, matchLabelKeys: [pod-template-hash]}
         {{- end }}
       containers:
         - name: router
           image: {{ .image | default $.Values.image | quote }}
           imagePullPolicy: {{ quote $.Values.imagePullPolicy }}
           securityContext: {{ include "spilo.containerSecurity" $ }}
+          {{- if $watches }}
+          # Kubernetes needs 50 s to notice a lost machine. A failure of the watch must not take the router out of its Service.
+          command: [sh, -c, '/usr/libexec/spilo/spilo-rollout watch {{ $name }} "$MACHINE" & exec spilo-router /etc/spilo/router/router.yml']
+          {{- else }}
           command: [spilo-router, /etc/spilo/router/router.yml]
+          {{- end }}
           env:
+            - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - name: SPILO_ROUTER_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "spilo.routerSecret" $ | quote }}, key: SPILO_ROUTER_PASSWORD}}
             {{- include "spilo.zoneVariable" $ | nindent 12 }}
