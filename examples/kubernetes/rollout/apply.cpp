@@ -133,7 +133,8 @@ class Rollout {
     const auto result = release_.client.rolling_restart(options);
     if (result) return;
     // After any other code, the restart has changed nothing.
-    const auto& [code, message] = result.error();
+    const auto code = result.error().code;
+    const auto& message = result.error().message;
     if (code != Code::command_failed && code != Code::ambiguous) throw NotYet(message);
     throw Refusal(message + "\nRepair the cause and repeat the upgrade, or roll it back");
   }

@@ -12,6 +12,7 @@
 
 #include "model/dynamic_config.hpp"
 #include "model/node_view.hpp"
+#include "runtime/pause.hpp"
 #include "server/local_session.hpp"
 #include "survey/requirements.hpp"
 
