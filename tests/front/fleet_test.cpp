@@ -55,18 +55,18 @@ void follow_fleet(Server& server, const std::string& scheme) {
     require_reports(fleet, watch, 99);
     CHECK(wait_until([&] { return stuck.count("outage") == 20; }, generous));
     CHECK(fails(dead.client(0).state(1s), Code::unavailable, Reason::store_unavailable));
-
-    // A silent store shows within 3.2 s, by the shortest ttl of the group.
-    fleet.put(99, "config", R"({"ttl":4,"loop_wait":1,"retry_timeout":1})");
-    fleet.set_leader(99, "n3");
-    REQUIRE(comes_to_show(watch, 99, "n3"));
-    server.process().freeze();
-    CHECK(wait_until([&] { return watch.shows(99, "outage"); }, 13s));
-    CHECK(fails(fleet.client(0).state(1s), Code::unavailable, Reason::store_unavailable));
-    server.process().signal(SIGCONT);
-    CHECK(comes_to_show(watch, 99, "n3"));
   }
   CHECK(own_descriptors() == descriptors);
+
+  // With this ttl, a silent store shows within 3.2 s. A routine read would fail after 20 s.
+  fleet.put(0, "config", R"({"ttl":4,"loop_wait":1,"retry_timeout":1})");
+  const FleetWatch watch(fleet, 0, 1);
+  REQUIRE(comes_to_show(watch, 0, "n1"));
+  server.process().freeze();
+  CHECK(wait_until([&] { return watch.shows(0, "outage"); }, 15s));
+  CHECK(fails(fleet.client(0).state(1s), Code::unavailable, Reason::store_unavailable));
+  server.process().signal(SIGCONT);
+  CHECK(comes_to_show(watch, 0, "n1"));
 }
 
 // `limited` may read only c1 and c2.
