@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # supervisor_test.sh BIN root|update: runs agents in supervisor.c, as root.
-#   root    all that the agent makes and starts belongs to the named user, and the supervisor stays root
-#   update  the supervisors of three nodes replace themselves under load, and a failover follows
+#   root    the agent's files and programs belong to the named user, and the supervisor stays root
+#   update  three supervisors replace themselves under load, and a failover follows
 set -uo pipefail
 BIN=$1 SCENARIO=$2 STORE=sqlite TTL=20 RETRY_TIMEOUT=5
 [ "$SCENARIO" = root ] || STORE=etcd REPLICATION_SETTINGS="silence_timeout: 2"
@@ -12,8 +12,12 @@ source "$here/../integration/checks.sh"
 [ "$(id -u)" = 0 ] || skip "this test needs root"
 unshare --pid --ipc --fork --mount-proc true || skip "this test needs PID namespaces"
 
-install_binary() { cp "$BIN/front_supervisor" "$WORK/root/new" && mv "$WORK/root/new" "$WORK/root/supervisor"; }
-supervisor() { exec env -C "$WORK/root" HOME="$WORK/root" SPILO_GUARD_PATH="$BIN/spilo-guard" "$@"; }
+install_binary() {
+  cp "$BIN/front_supervisor" "$WORK/root/new" && mv "$WORK/root/new" "$WORK/root/supervisor"
+}
+supervisor() {
+  exec env -C "$WORK/root" HOME="$WORK/root" SPILO_GUARD_PATH="$BIN/spilo-guard" "$@"
+}
 runs_binary() { [ "/proc/${SPILOD[$1]}/exe" -ef "$WORK/root/supervisor" ]; }
 has_child() { SPILOD[$1]=$(pgrep -P "$2") && runs_binary "$1"; }
 start_as_init() {
@@ -23,7 +27,8 @@ start_as_init() {
   need "$1 has a supervisor" soon has_child "$1" $!
 }
 start_as_service() {
-  supervisor IGNORE_CHILDREN=1 setsid "$WORK/root/supervisor" "$WORK/$1.yml" postgres >>"$WORK/$1.out" 2>>"$WORK/$1.log" </dev/null &
+  supervisor IGNORE_CHILDREN=1 setsid "$WORK/root/supervisor" "$WORK/$1.yml" postgres \
+    >>"$WORK/$1.out" 2>>"$WORK/$1.log" </dev/null &
   SPILOD[$1]=$!
   disown $!
 }
@@ -57,19 +62,25 @@ run_root() {
   check "and is not root" refuses "can't run PostgreSQL" "$WORK/n1.yml" root
   cp "$WORK/n1.yml" "$WORK/root/secret.yml"
   as_user ln -s root/secret.yml "$WORK/link.yml"
-  check "root follows no link of the user" refuses "can't read the configuration file" "$WORK/link.yml" postgres
+  check "root follows no link of the user" \
+    refuses "can't read the configuration file" "$WORK/link.yml" postgres
 
   # The user's plug-in would run in root's process.
   as_user mkdir -m 755 "$WORK/stores"
   as_user cp /bin/true "$WORK/stores/own.so"
   sed 's/^sqlite:/store_plugin: own\nown:/' "$WORK/n1.yml" | as_user tee "$WORK/own.yml" >/dev/null
-  SPILO_STORE_PATH=$WORK/stores check "nor loads the user's plug-in" refuses "belongs to another user" "$WORK/own.yml" postgres
+  SPILO_STORE_PATH=$WORK/stores check "nor loads the user's plug-in" refuses \
+    "belongs to another user" "$WORK/own.yml" postgres
 
   # The agent logs in by peer authentication, and copies nothing of root's into a script.
-  as_user tee "$WORK/callback" >/dev/null <<<$'#!/bin/sh\n(id -G; pwd; env) >"$0.new"; mv "$0.new" "$0.out"; exit 3'
-  chmod 755 "$WORK/callback"
+  as_user tee "$WORK/callback" >/dev/null \
+    <<<$'#!/bin/sh\n(id -G; pwd; env) >"$0.new"; mv "$0.new" "$0.out"; exit 3'
+  local script=$WORK/callback
+  chmod 755 "$script"
   sed -i -e 's/local all all scram-sha-256/local all all peer/; /- host all all/d' \
-    -e "s|^postgresql:|&\n  use_unix_socket: true\n  callbacks: {on_start: $WORK/callback, on_role_change: $WORK/callback}|" "$WORK/n1.yml"
+    -e "s|^postgresql:|&\n  use_unix_socket: true|" \
+    -e "s|^postgresql:|&\n  callbacks: {on_start: $script, on_role_change: $script}|" \
+    "$WORK/n1.yml"
   echo "log: {dir: $WORK/n1}" >>"$WORK/n1.yml"
   IGNORE_CHILDREN=1 start_as_init n1
   need "n1 leads" soon leads n1
@@ -77,13 +88,16 @@ run_root() {
 
   local server expected
   server=$(server_pids n1 | sed -n 1p)
-  expected=$(setpriv --reuid=postgres --regid=postgres --init-groups bash -c "$(declare -f ids_of); ids_of self")
+  expected=$(setpriv --reuid=postgres --regid=postgres --init-groups \
+    bash -c "$(declare -f ids_of); ids_of self")
   check "PostgreSQL has the user's IDs and groups" test "$(ids_of "$server")" = "$expected"
   check "so has the guard" test "$(ids_of "$(guard_pid n1)")" = "$expected"
   check "the supervisor stays root" test "$(ids_of "${SPILOD[n1]}")" = "$(ids_of $$)"
   check "and so does its callback" soon grep -qx 'callback .>3 as 0' "$WORK/n1.out"
-  check "the script has the user's groups, and not root's directory" test "$(head -n 2 "$WORK/callback.out" | xargs)" = "$(id -G postgres) /"
-  check "it has the user's home" grep -qx "HOME=$(getent passwd postgres | cut -d : -f 6)" "$WORK/callback.out"
+  check "the script has the user's groups, and not root's directory" \
+    test "$(head -n 2 "$WORK/callback.out" | xargs)" = "$(id -G postgres) /"
+  check "it has the user's home" \
+    grep -qx "HOME=$(getent passwd postgres | cut -d : -f 6)" "$WORK/callback.out"
   check "and the kept variable" grep -qx KEPT_NAME=kept "$WORK/callback.out"
   check "the log has its exit status" soon grep -q "ended with exit status 3" "$WORK/n1/patroni.log"
   check "the script gets no secret of root" lacks SECRET "$WORK/callback.out"
@@ -97,9 +111,14 @@ run_root() {
   check "after a shutdown" test ! -e "$WORK/n1/data/postmaster.pid"
 }
 
-is_armed() { http GET "${REST_PORT[$1]}" /patroni && [[ $HTTP_BODY == *'"leader_probe": "armed"'* ]]; }
+is_armed() {
+  http GET "${REST_PORT[$1]}" /patroni && [[ $HTTP_BODY == *'"leader_probe": "armed"'* ]]
+}
 commits() { soon acks_grow "$(acks)"; }
-sessions() { sql n1 "select pid from pg_stat_activity where application_name = 'pgbench' or backend_type = 'walsender' order by 1"; }
+sessions() {
+  sql n1 "select pid from pg_stat_activity
+    where application_name = 'pgbench' or backend_type = 'walsender' order by 1"
+}
 has_sessions() { [ "$(sessions | wc -l)" = 4 ]; }
 run_update() {
   local began load before node
@@ -108,13 +127,14 @@ run_update() {
   need "n1 leads" soon leads n1
   start_as_init n2
   start_as_service n3
-  for node in n2 n3; do need "$node follows" soon follows $node n1; done
-  for node in n2 n3; do need "silence_timeout is armed on $node" soon is_armed $node; done
+  for node in n2 n3; do need "$node follows" soon follows "$node" n1; done
+  for node in n2 n3; do need "silence_timeout is armed on $node" soon is_armed "$node"; done
 
   began=$(now)
   writer_start
   sql n1 "create table load (at timestamptz)"
-  "$PG_BIN/pgbench" -n -c 2 -R 50 -T 900 -f - "$(conninfo n1)" >"$WORK/load.txt" 2>&1 <<<"insert into load values (now()); select 1" &
+  "$PG_BIN/pgbench" -n -c 2 -R 50 -T 900 -f - "$(conninfo n1)" >"$WORK/load.txt" 2>&1 \
+    <<<"insert into load values (now()); select 1" &
   load=$!
   need "the clients and the standbys are connected" soon has_sessions
   before=$(sessions)
@@ -133,9 +153,10 @@ run_update() {
 
   check "clients still commit" commits
   check "no session and no stream has ended" test "$(sessions)" = "$before"
-  kill -ALRM $load
-  check "no client has seen an error" wait $load
-  check "no failover has happened" test "$(sql n1 'select timeline_id from pg_control_checkpoint()')" = 1
+  kill -ALRM "$load"
+  check "no client has seen an error" wait "$load"
+  check "no failover has happened" \
+    test "$(sql n1 'select timeline_id from pg_control_checkpoint()')" = 1
 
   detach n1
   need "without an agent, another member leads" soon new_leader n1
