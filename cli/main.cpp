@@ -3,10 +3,12 @@
 #include <string>
 #include <vector>
 
+#include "backends/check/store_check.hpp"
 #include "cli/command_line.hpp"
 #include "cli/interrupt.hpp"
 
 int main(int argc, char** argv) {
+  if (argc == 2 && argv[1] == spilo::check::peer_argument) spilo::check::run_as_peer();
   spilo::cli::install_interrupt_handler();
   try {
     const auto terminal = spilo::cli::system_terminal();

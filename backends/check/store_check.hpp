@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "spilo/config/config.hpp"
@@ -30,6 +31,10 @@ void check_plugin(const config::StoreOptions& store,
                   const std::string& prefix,
                   const std::string& only,
                   const Report& report);
+
+// check_plugin() starts the program again with this one argument. main() then calls run_as_peer().
+constexpr std::string_view peer_argument = "--check-store-peer";
+[[noreturn]] void run_as_peer();
 
 // Runs the conformance suite. Stops early if this user can't make and delete a scope.
 void check_conformance(const config::StoreOptions& store,
