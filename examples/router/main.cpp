@@ -8,6 +8,8 @@
 #include <csignal>
 #include <filesystem>
 
+#include "config/added_store.hpp"
+#include "front/environment.hpp"
 #include "pooler/pgbouncer.hpp"
 #include "spilo/version.hpp"
 #include "system.hpp"
@@ -38,6 +40,23 @@ std::optional<spilo::Client> open_client(const Arguments& arguments,
   return *client;
 }
 
+// A client calls its plug-in only when it first reads the store.
+void validate_plugin(const Arguments& arguments) {
+  namespace config = spilo::config;
+  config::StoreOptions store;
+  if (const auto parsed = config::parse_store_url(arguments.url); !arguments.url.empty() && parsed)
+    store = *parsed;
+  else if (auto loaded = config::load_ctl({arguments.file.empty() ? "/dev/null" : arguments.file},
+                                          spilo::front::environment());
+           loaded.config)
+    store = loaded.config->store;
+
+  for (const auto& problem : config::plugin_problems(store)) {
+    if (problem.severity == config::Problem::Severity::error) router::fail("{}", to_text(problem));
+    fmt::print(stderr, "spilo-router: {}\n", to_text(problem));
+  }
+}
+
 void prepare_process() {
   if (::geteuid() == 0) router::fail("the router does not run as root; start it as another user");
   std::signal(SIGPIPE, SIG_IGN);
@@ -55,6 +74,7 @@ int run(const Arguments& arguments) {
   auto settings = router::load_settings(arguments.file);
   const auto client = open_client(arguments, settings);
   if (arguments.validate) {
+    if (client) validate_plugin(arguments);
     // This call refuses a PgBouncer that is too old.
     if (settings.place.ports.contains(router::Service::write)) router::version_of(settings.binary);
     return 0;

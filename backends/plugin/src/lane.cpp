@@ -6,6 +6,7 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <condition_variable>
+#include <future>
 #include <mutex>
 #include <optional>
 #include <system_error>
@@ -89,6 +90,17 @@ class Handle {
 };
 
 }  // namespace
+
+std::optional<Answer> try_open(std::shared_ptr<const Driver> driver, Duration limit) {
+  std::packaged_task<Answer()> opening([driver = std::move(driver)] {
+    const Call nothing = [](const auto&, auto*, void*) { return SPILO_STORE_OK; };
+    return Handle(driver).run(nothing, shortest_limit.count());
+  });
+  auto answer = opening.get_future();
+  front::quiet_thread(std::move(opening)).detach();
+  if (answer.wait_for(limit) != std::future_status::ready) return {};
+  return answer.get();
+}
 
 struct Lane::Job {
   Call call;

@@ -4,6 +4,7 @@
 #include <boost/asio/any_io_executor.hpp>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -31,6 +32,9 @@ struct Answer {
 
 // Calls one function of the plug-in. It must own its arguments, because it can outlive its caller.
 using Call = std::function<int(const spilo_store_plugin&, spilo_store_call*, void* handle)>;
+
+// Opens a handle and closes it, on a thread. Gives nothing if that takes longer than `limit`.
+std::optional<Answer> try_open(std::shared_ptr<const Driver> driver, Duration limit);
 
 // A lane has one thread with one handle, and makes one call at a time. If a call is overdue, the next
 // one gets a further thread and handle, up to a limit. Only one thread stays idle. Use a lane from

@@ -1,4 +1,4 @@
-// Opens the store of a plug-in.
+// Opens the store of a plug-in, and asks a plug-in about its settings.
 #include <algorithm>
 #include <utility>
 
@@ -53,5 +53,23 @@ Result<OpenedStore> open_plugin(boost::asio::any_io_executor executor,
 }  // namespace
 
 extern "C" const auto spilo_store_plugins = &open_plugin;
+
+extern "C" void spilo_validate_plugin(const config::StoreOptions& options,
+                                      config::Reporter& report) {
+  const auto driver = driver_of(*config::store_of(options)->added, options.own_settings);
+  const auto answer = try_open(driver, std::chrono::seconds(30));
+  if (!answer)
+    return report.error(
+        options.own_section,
+        "the plug-in's `open` has not returned in 30 s; it must not connect or wait");
+  if (answer->result == SPILO_STORE_OK) return;
+
+  auto cause = answer->error.substr(0, answer->error.find_last_not_of(" \n") + 1);
+  if (cause.empty()) cause = "it names no cause; see its documentation";
+  if (answer->result == SPILO_STORE_UNAVAILABLE)
+    report.warning(options.own_section, "the plug-in can't check these settings now: " + cause);
+  else
+    report.error(options.own_section, "the plug-in refuses these settings: " + cause);
+}
 
 }  // namespace spilo::plugin

@@ -263,14 +263,16 @@ static int store_open(spilo_store_call* call,
   Store* store = calloc(1, sizeof *store);
   int ok = store != NULL && add_setting(store, "connect_timeout", "2") &&
            add_setting(store, "fallback_application_name", "spilo pgstore");
+  char text[4096], error[256] = "the settings are too many or too long, or the memory is full";
   for (int i = 0; ok && names[i] != NULL; ++i) {
-    const char* rest = strcmp(names[i], "url") == 0 ? strstr(values[i], "://") : NULL;
-    char url[4096];
-    if (rest != NULL)
-      ok = snprintf(url, sizeof url, "postgresql%s", rest) < (int)sizeof url &&
-           add_setting(store, "dbname", url);
-    else
-      ok = add_setting(store, names[i], values[i]);
+    const char* url = strcmp(names[i], "url") == 0 ? strstr(values[i], "://") : NULL;
+    const int size =
+        snprintf(text, sizeof text, url ? "postgresql%s" : "%s=", url ? url : names[i]);
+    PQconninfoOption* known = PQconninfoParse(text, NULL);  // its message could show a password
+    if (!known) snprintf(error, sizeof error, "libpq does not accept `%s`; correct it", names[i]);
+    ok = known && size < (int)sizeof text &&
+         add_setting(store, url ? "dbname" : names[i], url ? text : values[i]);
+    PQconninfoFree(known);
   }
   if (ok && add_setting(store, "target_session_attrs", "read-write") &&
       add_setting(store, "client_encoding", "UTF8")) {
@@ -278,7 +280,7 @@ static int store_open(spilo_store_call* call,
     return SPILO_STORE_OK;
   }
   if (store != NULL) store_close(store);
-  call->set_error(call, "the settings are too many or too long, or the memory is full");
+  call->set_error(call, error);
   return SPILO_STORE_INVALID;
 }
 

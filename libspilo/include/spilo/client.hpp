@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "spilo/expected.hpp"
+#include "spilo/guard/place.hpp"
 
 namespace spilo {
 

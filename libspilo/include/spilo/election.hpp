@@ -9,6 +9,7 @@
 #include <string>
 
 #include "spilo/expected.hpp"
+#include "spilo/guard/place.hpp"
 
 namespace spilo {
 

@@ -6,7 +6,9 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
+#include "spilo/config/load.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/store_plugin.h"
 
@@ -36,5 +38,7 @@ Result<void> add_plugin(const std::string& name, const spilo_store_plugin* plugi
 // the local configuration or from the caller's URL may get here, never one from a store or a
 // request. errc::not_found: there is no such file.
 Result<void> load_plugin(const std::string& name);
+// Asks the plug-in's `open` about its settings. Gives nothing for other stores.
+std::vector<Problem> plugin_problems(const StoreOptions& options);
 
 }  // namespace spilo::config

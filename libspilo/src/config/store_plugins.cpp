@@ -12,14 +12,19 @@
 #include <vector>
 
 #include "added_store.hpp"
+#include "os/installation.hpp"
 #include "store_settings.hpp"
 
 namespace spilo::config {
+
+// In backends/plugin. The address is null if the program does not link that adapter.
+extern "C" [[gnu::weak]] void spilo_validate_plugin(const StoreOptions& options, Reporter& report);
+
 namespace {
 
 using Path = std::filesystem::path;
 
-// libspilo/CMakeLists.txt defines the two macros.
+// libspilo/CMakeLists.txt defines the macros.
 Result<std::vector<Path>> plugin_folders() {
   std::vector<Path> out;
   if (const char* chosen = ::secure_getenv("SPILO_STORE_PATH"); chosen != nullptr && *chosen != 0) {
@@ -28,14 +33,21 @@ Result<std::vector<Path>> plugin_folders() {
                    fmt::format("SPILO_STORE_PATH is {}; it must be an absolute path", chosen));
     out.emplace_back(chosen);
   }
-  out.emplace_back(SPILO_STORES_INSTALLED);
+  const auto add = [&](const Path& folder) {
+    if (std::ranges::count(out, folder) == 0) out.push_back(folder);
+  };
+  add(SPILO_OWN_INSTALLED "/stores");
 
   // The installed tree may have been moved.
-  std::error_code unknown;
-  const auto program = std::filesystem::read_symlink("/proc/self/exe", unknown);
-  const auto moved = (program.parent_path() / SPILO_STORES_FROM_PROGRAM).lexically_normal();
-  if (!unknown && moved != out.back() && std::filesystem::is_directory(moved, unknown))
-    out.push_back(moved);
+  for (const auto& [base, own] :
+       {std::pair(installation::directory_of_program(), SPILO_OWN_FROM_PROGRAM),
+        std::pair(installation::directory_of_library(), "spilo"),
+        std::pair(installation::directory_of_header(), SPILO_OWN_FROM_HEADER)}) {
+    std::error_code unknown;
+    const auto moved = (base / own / "stores").lexically_normal();
+    if (!base.empty() && std::filesystem::is_directory(moved, unknown)) add(moved);
+  }
+  add(SPILO_OWN_PACKAGED "/stores");
   return out;
 }
 
@@ -115,6 +127,14 @@ Result<void> add_plugin(const std::string& name, const spilo_store_plugin* plugi
                                "spilo_store_plugin",
                                function));
   return add_store({.name = name, .plugin = own});
+}
+
+std::vector<Problem> plugin_problems(const StoreOptions& options) {
+  Reporter report;
+  const auto* store = store_of(options);
+  const bool is_plugin = store != nullptr && store->added != nullptr && store->added->plugin;
+  if (is_plugin && spilo_validate_plugin != nullptr) spilo_validate_plugin(options, report);
+  return report.take();
 }
 
 Result<void> load_plugin(const std::string& name) {

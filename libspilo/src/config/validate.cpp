@@ -22,6 +22,7 @@
 #include <memory>
 #include <optional>
 
+#include "added_store.hpp"
 #include "address.hpp"
 #include "config/installed_postgres.hpp"
 #include "config/node_options.hpp"
@@ -56,6 +57,7 @@ class Machine {
       report_.add_located(std::move(problem));
     check_data_dir();
     check_files();
+    for (auto& problem : plugin_problems(config_.store)) report_.add_located(std::move(problem));
     if (!options_.ignore_listen_ports) check_ports();
     return report_.take();
   }

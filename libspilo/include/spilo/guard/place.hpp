@@ -1,5 +1,5 @@
-// Tells a statically linked node where the library is installed, so that it finds the
-// program spilo-guard there. The compiler of the user's program knows the path of this header.
+// Tells a statically linked program where the library is installed, so that it finds spilo-guard and
+// the store plug-ins there. The compiler of the user's program knows the path of this header.
 #pragma once
 
 #ifndef SPILO_BUILDS_LIBRARY
