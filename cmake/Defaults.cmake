@@ -1,5 +1,5 @@
-# The settings of a plain `cmake -B build`. The preset `default` adds only the generator, so the tests run what users build. A project that
-# includes this one keeps its own settings.
+# The settings of a plain `cmake -B build`. The preset `default` adds only the generator, so the tests run what users build. Included.cmake
+# has the settings below another project.
 if(NOT CMAKE_BUILD_TYPE AND NOT DEFINED ENV{CMAKE_BUILD_TYPE})
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Debug, Release, RelWithDebInfo or MinSizeRel" FORCE)
   # An agent waits nearly all the time, so its memory matters more than the speed of its code.

@@ -1,9 +1,9 @@
 # A project that includes libspilo with add_subdirectory(). This must add libspilo's targets, but not change the project's own settings.
 cmake_minimum_required(VERSION 3.25)
 project(subdirectory LANGUAGES CXX)
-set(before "${CMAKE_CXX_FLAGS};${CMAKE_RUNTIME_OUTPUT_DIRECTORY};${CMAKE_CXX_STANDARD};${BUILD_TESTING}")
+set(before "${CMAKE_CXX_FLAGS};${CMAKE_RUNTIME_OUTPUT_DIRECTORY};${CMAKE_CXX_STANDARD};${BUILD_TESTING};${CMAKE_UNITY_BUILD};${CMAKE_CXX_FLAGS_RELEASE}")
 add_subdirectory(${SPILO_SOURCE_DIR} libspilo EXCLUDE_FROM_ALL)
-set(after "${CMAKE_CXX_FLAGS};${CMAKE_RUNTIME_OUTPUT_DIRECTORY};${CMAKE_CXX_STANDARD};${BUILD_TESTING}")
+set(after "${CMAKE_CXX_FLAGS};${CMAKE_RUNTIME_OUTPUT_DIRECTORY};${CMAKE_CXX_STANDARD};${BUILD_TESTING};${CMAKE_UNITY_BUILD};${CMAKE_CXX_FLAGS_RELEASE}")
 if(NOT before STREQUAL after)
   message(FATAL_ERROR "add_subdirectory changed the project's settings from '${before}' to '${after}'")
 endif()
