@@ -1,4 +1,4 @@
-# `cpack -G DEB` in the build directory makes four packages: `spilo` (agent, guard, spiloctl, router, systemd units), `libspilo1` (the C interface),
+# `cpack -G DEB` in the build directory makes four packages: `spilo` (agent, guard, spiloctl, router, systemd units), `libspilo1` (the C interface, with a guard),
 # `libspilo-dev` and `python3-spilo`. Build the target `installed` first. Installing or upgrading them starts and stops no service.
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGE_CONTACT "libspilo maintainers <maintainers@libspilo.invalid>" CACHE STRING "Maintainer of the Debian packages")
@@ -48,23 +48,27 @@ backups, and spilo-router gives it one address.")
 
 set(CPACK_DEBIAN_SHARED_PACKAGE_NAME libspilo1)
 set(CPACK_DEBIAN_SHARED_PACKAGE_SECTION libs)
-set(CPACK_DEBIAN_SHARED_PACKAGE_RECOMMENDS "spilo (= ${PROJECT_VERSION})")  # an agent needs its guard
+set(CPACK_DEBIAN_SHARED_PACKAGE_SUGGESTS spilo)  # `apt autoremove` then keeps a spilo that an earlier release has brought along
 # cpack's own file `shlibs` would also offer the private libraries.
 file(CONFIGURE OUTPUT debian/shlibs CONTENT "libspilo 1 libspilo1 (>= ${PROJECT_VERSION})\n")
 set(CPACK_DEBIAN_SHARED_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_LIST_DIR}/debian/triggers ${PROJECT_BINARY_DIR}/debian/shlibs)
 set(CPACK_DEBIAN_SHARED_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 set(CPACK_COMPONENT_SHARED_DESCRIPTION "high availability for PostgreSQL - shared library
 The C interface, with which programs in any language operate a cluster,
-run a node or elect a leader.")
+run a node or elect a leader. The package has the guard and the server
+module that a node needs.")
 
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_NAME libspilo-dev)
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_SECTION libdevel)
-set(CPACK_DEBIAN_LIBRARY_PACKAGE_DEPENDS "spilo (= ${PROJECT_VERSION}), libspilo1 (= ${PROJECT_VERSION}), libboost1.81-dev | libboost-dev (>= 1.81), \
+set(CPACK_DEBIAN_LIBRARY_PACKAGE_DEPENDS "libspilo1 (= ${PROJECT_VERSION})")
+# Only C++ programs need these.
+set(CPACK_DEBIAN_LIBRARY_PACKAGE_RECOMMENDS "libboost1.81-dev | libboost-dev (>= 1.81), \
 libboost-json1.81-dev | libboost-json-dev (>= 1.81), libboost-url1.81-dev | libboost-url-dev (>= 1.81), libfmt-dev, libpq-dev, libssl-dev, \
 libsqlite3-dev, libyaml-cpp-dev, libzookeeper-st-dev")
-set(CPACK_COMPONENT_LIBRARY_DESCRIPTION "high availability for PostgreSQL - C++20 development files
+set(CPACK_COMPONENT_LIBRARY_DESCRIPTION "high availability for PostgreSQL - development files
 Headers and static libraries for programs that keep PostgreSQL available,
-with files for CMake and pkg-config.")
+with files for CMake and pkg-config. A C++ program also needs the
+recommended packages; a C program needs none of them.")
 
 # Only the Debian package installs these files, because the directory is right only for Debian's Python. Other users install the wheel.
 set(spilo_python_dir lib/python3/dist-packages)

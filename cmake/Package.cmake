@@ -111,7 +111,7 @@ install(TARGETS spilo_c EXPORT spilo-targets LIBRARY DESTINATION ${CMAKE_INSTALL
 install(DIRECTORY libspilo/include/spilo DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 set(spilo_cmake_dir ${CMAKE_INSTALL_LIBDIR}/cmake/spilo)
 install(EXPORT spilo-targets NAMESPACE spilo:: DESTINATION ${spilo_cmake_dir})
-set(spilo_guard_program ${CMAKE_INSTALL_LIBEXECDIR}/spilo/spilo-guard)
+set(spilo_guard_program ${CMAKE_INSTALL_LIBDIR}/spilo/spilo-guard)
 configure_package_config_file(cmake/spilo-config.cmake.in ${CMAKE_CURRENT_BINARY_DIR}/spilo-config.cmake
                               INSTALL_DESTINATION ${spilo_cmake_dir} PATH_VARS spilo_guard_program)
 # The documented programs of earlier releases keep working, so a release also serves a project that asks for one of them.
@@ -141,7 +141,7 @@ endif()
 set(spilo_pc_dir ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig)
 file(RELATIVE_PATH spilo_pc_prefix ${spilo_pc_dir} ${CMAKE_INSTALL_PREFIX})
 string(REGEX REPLACE "/$" "" spilo_pc_prefix "${spilo_pc_prefix}")
-foreach(kind IN ITEMS LIBDIR INCLUDEDIR LIBEXECDIR)
+foreach(kind IN ITEMS LIBDIR INCLUDEDIR)
   string(TOLOWER ${kind} name)
   set(spilo_pc_${name} "\${prefix}")
   cmake_path(APPEND spilo_pc_${name} "${CMAKE_INSTALL_${kind}}")

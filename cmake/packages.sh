@@ -30,7 +30,7 @@ stage() {
     install -Dm 644 "$here/../LICENSE" "$staged/$package/usr/share/licenses/$package/LICENSE"
   done
   rm -rf "$staged"/spilo/{etc,usr/share/{lintian,doc/spilo/{copyright,changelog.gz}}} \
-    "$staged"/{libspilo1,python3-spilo}/usr/share/doc
+    "$staged"/{libspilo1,python3-spilo}/usr/share/{doc,lintian}
   mkdir -p "$staged/spilo/usr/lib/spilo/stores"
   dpkg-deb --fsys-tarfile "$work"/debian/libspilo-dev_*.deb |
     tar -C "$devel" -x --wildcards '*.h' ./usr/lib/{libspilo.so,pkgconfig/spilo-c.pc}

@@ -32,11 +32,15 @@ function(spilo_component_group name)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENT_GROUPS spilo_${name})
 endfunction()
 
-# The places where a program looks for store plug-ins.
-set(stores ${CMAKE_INSTALL_FULL_LIBDIR}/spilo/stores)
-file(RELATIVE_PATH from_program ${CMAKE_INSTALL_FULL_BINDIR} ${stores})
-set_source_files_properties(src/config/store_plugins.cpp PROPERTIES
-  COMPILE_DEFINITIONS "SPILO_STORES_INSTALLED=\"${stores}\";SPILO_STORES_FROM_PROGRAM=\"${from_program}\"")
+# The places of the library's own directory, which has the store plug-ins and a copy of guard and module. The packages install below /usr,
+# whichever prefix their build had.
+set(own ${CMAKE_INSTALL_FULL_LIBDIR}/spilo)
+file(RELATIVE_PATH from_program ${CMAKE_INSTALL_FULL_BINDIR} ${own})
+file(RELATIVE_PATH from_header ${CMAKE_INSTALL_FULL_INCLUDEDIR}/spilo/guard ${own})
+cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_LIBDIR BASE_DIRECTORY /usr OUTPUT_VARIABLE packaged)
+set(places SPILO_OWN_INSTALLED="${own}" SPILO_OWN_FROM_PROGRAM="${from_program}" SPILO_OWN_FROM_HEADER="${from_header}"
+           SPILO_OWN_PACKAGED="${packaged}/spilo")
+set_source_files_properties(src/config/store_plugins.cpp PROPERTIES COMPILE_DEFINITIONS "${places}")
 # What the classes of the front door share.
 set(front_files front/callback_pool.cpp front/callbacks.cpp front/failure.cpp front/worker.cpp)
 
@@ -100,21 +104,29 @@ target_compile_options(spilo_guard_program PRIVATE -Os -fno-exceptions -fno-rtti
   -ffunction-sections -fdata-sections)
 target_link_options(spilo_guard_program PRIVATE -static -no-pie -Wl,--gc-sections)
 add_dependencies(spilo_guard spilo_guard_program)
-# The guard is built only for a program that needs it, so a project that includes this one may have none to install.
-if(NOT SPILO_INSTALL)
-  set_target_properties(spilo_guard_program PROPERTIES EXCLUDE_FROM_ALL ON)
-  set(if_built OPTIONAL)
-endif()
-install(TARGETS spilo_guard_program RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/spilo COMPONENT programs ${if_built})
+
+# Installs the guard or a module. The programs and the library each get a copy, so neither package needs the other, and their releases can differ.
+function(spilo_install_for_agent target)
+  # The file is built only for a program that needs it, so a project that includes this one may have none to install.
+  if(NOT SPILO_INSTALL)
+    set_target_properties(${target} PROPERTIES EXCLUDE_FROM_ALL ON)
+    set(if_built OPTIONAL)
+  endif()
+  install(TARGETS ${target} DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/spilo COMPONENT programs ${if_built})
+  if(SPILO_INSTALL)
+    install(TARGETS ${target} DESTINATION ${CMAKE_INSTALL_LIBDIR}/spilo COMPONENT shared)
+  endif()
+endfunction()
+spilo_install_for_agent(spilo_guard_program)
 
 add_subdirectory(module)
 add_dependencies(spilo_pg spilo_module)
 
-# The places where a node looks for the guard.
+# The further places where a node looks for the guard.
 set(guard ${CMAKE_INSTALL_FULL_LIBEXECDIR}/spilo/spilo-guard)
 file(RELATIVE_PATH from_library ${CMAKE_INSTALL_FULL_LIBDIR} ${guard})
 file(RELATIVE_PATH from_header ${CMAKE_INSTALL_FULL_INCLUDEDIR}/spilo/guard ${guard})
-set(places SPILO_GUARD_INSTALLED="${guard}" SPILO_GUARD_FROM_LIBRARY="${from_library}" SPILO_GUARD_FROM_HEADER="${from_header}")
+list(APPEND places SPILO_GUARD_INSTALLED="${guard}" SPILO_GUARD_FROM_LIBRARY="${from_library}" SPILO_GUARD_FROM_HEADER="${from_header}")
 if(NOT PROJECT_IS_TOP_LEVEL)
   list(APPEND places SPILO_GUARD_BUILT="$<TARGET_FILE:spilo_guard_program>")
 endif()

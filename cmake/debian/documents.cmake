@@ -15,7 +15,9 @@ foreach(component IN ITEMS programs shared library)
   file(COPY "${CPACK_TOPLEVEL_DIRECTORY}/NOTICES" NO_SOURCE_PERMISSIONS
        DESTINATION "${CPACK_TEMPORARY_DIRECTORY}/${component}/usr/share/licenses/${CPACK_DEBIAN_${upper}_PACKAGE_NAME}")
 endforeach()
-configure_file("${CMAKE_CURRENT_LIST_DIR}/spilo.lintian-overrides" "${CPACK_TEMPORARY_DIRECTORY}/programs/usr/share/lintian/overrides/spilo"
+configure_file("${CMAKE_CURRENT_LIST_DIR}/lintian-overrides" "${CPACK_TEMPORARY_DIRECTORY}/programs/usr/share/lintian/overrides/spilo"
+               COPYONLY NO_SOURCE_PERMISSIONS)
+configure_file("${CMAKE_CURRENT_LIST_DIR}/lintian-overrides" "${CPACK_TEMPORARY_DIRECTORY}/shared/usr/share/lintian/overrides/libspilo1"
                COPYONLY NO_SOURCE_PERMISSIONS)
 # Only the package has this file: `cmake --install` writes nothing outside its prefix.
 configure_file("${CMAKE_CURRENT_LIST_DIR}/needrestart.conf" "${CPACK_TEMPORARY_DIRECTORY}/programs/etc/needrestart/conf.d/spilo.conf"

@@ -4,7 +4,7 @@
 #   built-using      the field of this name for a Debian package
 #   bundled          what an RPM provides
 #   spdx VERSION     a bill of materials in SPDX 2.3, for this version of libspilo
-# PART is `shared` for libspilo.so alone. The facts come from the packages of this machine, or from
+# PART is `shared` for libspilo1 alone. The facts come from the packages of this machine, or from
 # those below SPILO_SYSROOT in a cross build.
 set -euo pipefail
 root=${SPILO_SYSROOT:-} form=${1:-}
@@ -16,7 +16,7 @@ table=(
   'yaml-cpp libyaml-cpp-dev MIT shared yaml-cpp_project:yaml-cpp'
   'zookeeper libzookeeper-st-dev Apache-2.0+BSD-3-Clause shared apache:zookeeper'
   'cli11 libcli11-dev BSD-3-Clause programs -'
-  'glibc libc6-dev LGPL-2.1-or-later programs gnu:glibc'
+  'glibc libc6-dev LGPL-2.1-or-later shared gnu:glibc'
 )
 
 each_library() { # each_library FUNCTION [PART]: calls the function with the variables of each row

@@ -23,14 +23,13 @@ backups, and spilo-router gives it one address.
 
 %package -n libspilo1
 Summary: High availability for PostgreSQL: shared library
-License: Apache-2.0 AND BSL-1.0 AND MIT AND BSD-3-Clause
+License: Apache-2.0 AND BSL-1.0 AND MIT AND BSD-3-Clause AND LGPL-2.1-or-later
 Provides: %{bundled_shared}
-# An agent needs its guard.
-Recommends: spilo = %{version}-%{release}
 
 %description -n libspilo1
 The C interface, with which programs in any language operate a cluster,
-run a node or elect a leader.
+run a node or elect a leader. The package has the guard and the server
+module that a node needs.
 
 %package -n libspilo-devel
 Summary: High availability for PostgreSQL: C development files

@@ -62,7 +62,7 @@ if(NOT majors)
   if(PROJECT_IS_TOP_LEVEL)
     message(FATAL_ERROR "${advice}")
   endif()
-  # The including project may run no agent, or use the module of the package spilo.
+  # The including project may run no agent, or use the module of a package.
   message(STATUS "${advice}")
   return()
 endif()
@@ -104,10 +104,5 @@ foreach(major IN LISTS majors)
   # The server provides the undefined symbols.
   target_link_options(${target} PRIVATE -fno-sanitize=all LINKER:-z,undefs LINKER:-z,relro,-z,now)
   add_dependencies(spilo_module ${target})
-
-  if(NOT SPILO_INSTALL)
-    set_target_properties(${target} PROPERTIES EXCLUDE_FROM_ALL ON)
-  endif()
-  install(TARGETS ${target}
-          LIBRARY DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/spilo COMPONENT programs ${if_built})
+  spilo_install_for_agent(${target})
 endforeach()

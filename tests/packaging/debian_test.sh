@@ -77,6 +77,10 @@ done
 # shellcheck disable=SC2046
 "$cc" "$source/examples/embedding/members.c" -o "$work/programs/members" $(flags --cflags --libs spilo-c) -Wl,-rpath,"$(flags --variable=libdir spilo-c)"
 "$source/tests/packaging/front/check.sh" "$work/programs" "$work/programs/members"
+cp -r "$files/usr/share/doc/spilo/examples/embedding/pgstore" "$work"
+{ cmake -S "$work/pgstore" -B "$work/pgstore/build" -DCMAKE_PREFIX_PATH="$files/usr" && cmake --build "$work/pgstore/build"; } >"$work/pgstore.log" 2>&1 ||
+  die "the package's pgstore does not build"
+[ -s "$files/usr/share/doc/spilo/examples/prometheus/alerts.yml" ] || die "the package's prometheus.yml lacks its rules"
 dpkg-deb -x "$python" "$files"
 with_python() { (cd "$work" && LD_LIBRARY_PATH=$(flags --variable=libdir spilo-c) PYTHONPATH=$files/usr/lib/python3/dist-packages /usr/bin/python3 "$@"); }
 [ "$(with_python -c 'import importlib.metadata as m; print(m.version("spilo"))')" = "$version" ] || die "pip would not find python3-spilo"
@@ -92,7 +96,8 @@ install_package() {
   PATH=$PATH:/usr/sbin:/sbin "${as_root[@]}" dpkg --root="$root" --force-depends --force-script-chrootless \
     --install "$1" >"$work/dpkg.log" 2>&1 || die "dpkg failed"
 }
-install_package "$package"
+# No file is in two packages, so they can be upgraded in any order.
+for one in "$shared" "$library" "$package"; do install_package "$one"; done
 
 mkdir -m 777 "$work/node"
 port=$((20000 + RANDOM % 10000))

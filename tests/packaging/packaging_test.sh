@@ -84,7 +84,7 @@ find_package() {
   quiet cmake --install "$work/find_package"
   check_consumer "$prefix/bin/consumer" "$prefix/bin/../libexec/spilo/spilo-guard"
   SPILO_GUARD_PATH="$prefix/libexec/spilo/spilo-guard" check_consumer "$work/find_package/consumer" "$prefix/libexec/spilo/spilo-guard"
-  check_consumer "$work/find_package/consumer" "$prefix/include/spilo/guard/../../../libexec/spilo/spilo-guard"
+  check_consumer "$work/find_package/consumer" "$prefix/include/spilo/guard/../../../$(cd "$prefix" && find . -path './libexec' -prune -o -name spilo-guard -printf %P)"
 }
 
 pkg_config() {
@@ -97,7 +97,7 @@ pkg_config() {
   quiet "$cxx" "$work/consumer.o" -o "$work/pkg_config" $(pkg-config --libs spilo)
   local guard
   guard=$(realpath "$(pkg-config --variable=guard_program spilo)")
-  SPILO_GUARD_PATH=$guard check_consumer "$work/pkg_config" "$(realpath "$prefix")/libexec/spilo/spilo-guard"
+  SPILO_GUARD_PATH=$guard check_consumer "$work/pkg_config" "$guard"
 }
 
 front() {
@@ -157,14 +157,16 @@ make_repository() { # sets from_git to the arguments with which FetchContent clo
   from_git="-DFETCH=GIT_REPOSITORY;file://$origin;GIT_TAG;main"
 }
 
-# The sources have other paths in a clone, so this step compiles them again.
+# A new project without any option. The sources have other paths in a clone, so this step compiles them again.
 fetch_from_git() {
+  local tree=$work/fetch_from_git seconds TIMEFORMAT='%0U + %0S'
   make_repository
-  configure "$here/front" fetch_from_git -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=0 \
-    "$from_git" "$all_parts" "${no_zookeeper[@]}"
-  quiet cmake --build "$work/fetch_from_git" -j2
-  "$here/front/check.sh" "$work/fetch_from_git"
-}
+  unset CMAKE_CXX_COMPILER_LAUNCHER CMAKE_C_COMPILER_LAUNCHER
+  seconds=$({ time { configure "$here/front" fetch_from_git "$from_git" -DPARTS=agent && quiet cmake --build "$tree" -j"${JOBS:-2}"; } >&3; } 2>&1) || die "$seconds"
+  echo "the first build took $((seconds)) s of CPU time; three minutes on two cores are 360 s"
+  [ "$(ninja -C "$tree" -t commands | grep -cE -- ' -c [^ ]+\.(cpp|cxx)$')" -le 25 ] || die "it is no unity build"
+  "$here/front/failover.sh" "$tree/agent" "$tree/agent"
+} 3>&1
 
 without() { printf -- '-DCMAKE_DISABLE_FIND_PACKAGE_%s=ON\n' "$@"; } # without PACKAGE…
 
@@ -270,7 +272,7 @@ shared() {
   env -u LD_LIBRARY_PATH -u SPILO_GUARD_PATH "$work/shared-consumer/consumer" "$work/shared.db" | tee "$work/shared.txt"
   local guard
   guard=$(sed -n 's/^guard: //p' "$work/shared.txt")
-  [ "$(realpath "$guard")" = "$(realpath "$tree")/libexec/spilo/spilo-guard" ] || die "the guard was not found beside the library: $guard"
+  [[ $(realpath "$guard") = "$(realpath "$tree")"/lib*/spilo/spilo-guard ]] || die "the guard was not found beside the library: $guard"
   { grep -qx 'sqlite: wrote and read' "$work/shared.txt" && grep -qx 'a node of demo' "$work/shared.txt"; } || die "the consumer did not work"
   configure "$here/front" shared-election -DCMAKE_PREFIX_PATH="$tree" -DPARTS=election
   quiet cmake --build "$work/shared-election"

@@ -51,6 +51,7 @@ grep -qx 'ExecStart=/usr/local/bin/spilod .*' local/lib/systemd/system/spilod@.s
 [[ -s local/share/licenses/spilo/NOTICES && -x local/libexec/spilo/spilo-guard ]]
 compgen -G 'local/libexec/spilo/spilo-module-*.so'
 rpm -qpl spilo-*.rpm | grep /usr/libexec/spilo/spilo-module-
+rpm -qpl libspilo1-*.rpm | grep /usr/lib64/spilo/spilo-guard
 /usr/bin/python3 -c 'import json, sys; assert len(json.load(sys.stdin)["packages"]) == 7' \
   <"$(echo spilo-*.spdx.json)"
 echo "the RPMs, the tarball and the bill of materials are right"

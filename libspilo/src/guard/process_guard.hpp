@@ -45,8 +45,9 @@ struct GuardDuty {
 
 // Looks for spilo-guard in these places, in this order:
 //   $SPILO_GUARD_PATH
+//   spilo/ beside this library, if it is a shared library
 //   the directory of the running program, and ../libexec/spilo/ from there
-//   the same two places relative to this library, if it is a shared library
+//   libexec/spilo/ in the prefix of this library, if it is a shared library
 //   the prefix of the headers that the program was compiled with; the headers need not exist
 //   the place where the build was configured to install spilo-guard, and that of the packages
 // If it is in none of them, the error errc::not_found lists all places.
