@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# library_test.sh BUILD_DIR CXX CC: with only libspilo1 and libspilo-dev in /usr, programs in another
-# directory run a failover, and find a plug-in.
+# library_test.sh BUILD_DIR CXX CC: with only libspilo1 and libspilo-dev in /usr, programs in
+# another directory run a failover, and find a plug-in.
 # Exit status 77 (skipped): there is no root or sudo, or no overlay file system.
 set -euo pipefail
 build=$1 cxx=$2 cc=$3

@@ -142,7 +142,10 @@ void check_silence_timeout(Checker& check, const DynamicConfig& counts) {
                  fmt::format("must be 0 or at least {0}ms, but {1}; {0}ms is used",
                              least_silence_timeout / std::chrono::milliseconds(1),
                              described(value)));
-  if (const auto obstacle = obstacle_in_settings(counts))
+  // Without this key, the leader adds quorum commit.
+  auto later = counts;
+  later.synchronous_mode |= check.get("synchronous_mode") == nullptr;
+  if (const auto obstacle = obstacle_in_settings(later))
     check.adjust(key,
                  fmt::format("has no effect, because {}. {}", obstacle->cause, obstacle->cure));
 }
