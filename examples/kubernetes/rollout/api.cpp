@@ -28,7 +28,7 @@ kubernetes::Access access_of_pod() {
 }  // namespace
 
 struct Api::Impl {
-  spilo::Result<net::HttpResponse> send(net::HttpRequest request) {
+  spilo::Result<net::HttpResponse> send(net::HttpRequest request, std::chrono::seconds patience) {
     std::string token;  // the kubelet replaces the file
     std::ifstream(access.token_file) >> token;
     request.header("Authorization", "Bearer " + token);
@@ -46,15 +46,15 @@ struct Api::Impl {
     return std::move(*out);
   }
 
-  std::chrono::seconds patience{};
+  std::chrono::seconds patience_of_reads{};
   kubernetes::Access access = access_of_pod();
   boost::asio::io_context io{1};
   spilo::SystemClock clock{io.get_executor()};
   net::HttpClient http{io.get_executor(), clock, {.tls = access.tls}};
 };
 
-Api::Api(std::chrono::seconds patience) : impl_(std::make_unique<Impl>()) {
-  impl_->patience = patience;
+Api::Api(std::chrono::seconds patience_of_reads) : impl_(std::make_unique<Impl>()) {
+  impl_->patience_of_reads = patience_of_reads;
 }
 Api::~Api() = default;
 
@@ -69,8 +69,9 @@ json::Value Api::call(const std::string& method,
   request.header("Content-Type",
                  method == "PATCH" ? "application/merge-patch+json" : "application/json");
 
-  for (const auto until = impl_->clock.now() + impl_->patience;; pause()) {
-    const auto response = impl_->send(request);
+  const auto patience = method == "GET" ? impl_->patience_of_reads : usual_patience;
+  for (const auto until = impl_->clock.now() + patience;; pause()) {
+    const auto response = impl_->send(request, patience);
     const int status = response ? response->status() : 0;
     if (std::ranges::count(expected, status) > 0) return {};
 

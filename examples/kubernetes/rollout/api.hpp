@@ -24,8 +24,12 @@ enum Status { not_found = 404, conflict = 409, too_many_requests = 429 };
 
 class Api {
  public:
-  // A request that the server does not handle is repeated for `patience`.
-  explicit Api(std::chrono::seconds patience = std::chrono::minutes(2));
+  // A request that the server does not handle is repeated for this time.
+  static constexpr std::chrono::seconds usual_patience{120};
+
+  // A write always gets the usual time. An eviction that its client gives up can use up the
+  // disruption budget for two minutes, and leave the Pod in place.
+  explicit Api(std::chrono::seconds patience_of_reads = usual_patience);
   ~Api();
   Api(const Api&) = delete;
   Api& operator=(const Api&) = delete;
