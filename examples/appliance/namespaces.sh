@@ -21,7 +21,7 @@ start_network() {
 
 # start_etcd: starts etcd, the store of the cluster, at 10.77.0.3:2379.
 start_etcd() {
-  etcd --data-dir "$work/etcd" --listen-client-urls http://10.77.0.3:2379 --advertise-client-urls http://10.77.0.3:2379 \
+  setsid etcd --data-dir "$work/etcd" --listen-client-urls http://10.77.0.3:2379 --advertise-client-urls http://10.77.0.3:2379 \
     --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 \
     --initial-cluster default=http://127.0.0.1:2380 >"$work/etcd.log" 2>&1 &
 }
@@ -57,7 +57,8 @@ start_container() {
   local name=$1 address=$2 user=$3 files=$4 holder
   shift 4
   [ -d "$work/$name.volume" ] || { mkdir -p "$work/$name.volume" && chown "$user" "$work/$name.volume"; }
-  unshare --net --mount --uts --ipc --pid --fork bash -c '
+  # The kernel can share the CPU by session. In the caller's session, the agents would starve beside PostgreSQL, whose processes each have their own.
+  setsid unshare --net --mount --uts --ipc --pid --fork bash -c '
     set -e
     name=$1 address=$2 user=$3 files=$4 work=$5
     shift 5

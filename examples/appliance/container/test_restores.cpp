@@ -1,6 +1,7 @@
 #include "appliance/container/test_restores.hpp"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -19,6 +20,8 @@
 
 namespace appliance {
 namespace {
+
+constexpr int minute_ms = 60'000;
 
 NodeBackups node_with(Backups plan) {
   auto loaded = spilo::config::load({plan.server.node_file}, read_environment());
@@ -42,7 +45,7 @@ bool has_two_members(const NodeBackups& node) try {
   try {
     const auto node = node_with(plan);
     clean_up_verification(node);
-    while (!is_asked_for && !has_two_members(node)) ::sleep(60);
+    while (!is_asked_for && !has_two_members(node)) ::poll(nullptr, 0, minute_ms);
     follow_verify_schedule(node);
   } catch (const std::exception& problem) {
     write_log(false, std::string("error: backup: ") + problem.what());
@@ -81,7 +84,7 @@ void keep_testing_restores(const Backups& plan, bool is_asked_for, bool json) {
   for (;;) {
     run_restore_worker(plan, is_asked_for, json);
     write_log(json, "error: backup: the process for test restores has ended, and starts again");
-    ::sleep(60);
+    ::poll(nullptr, 0, minute_ms);
   }
 }
 
