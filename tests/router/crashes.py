@@ -304,13 +304,13 @@ def broken_connection() -> None:
     judge([session])
 
 
-def lost_commits(stall: str, fail_over: str) -> None:
+def lost_commits(stall: str, fail_over: str, same_router: bool) -> None:
     """The new leader lacks an acknowledged commit, and the marker of an outside action."""
     blocker, observer = begin_round(), superuser()
     do("note_leader")
     idle = Session(Case(At.LATER, [add(2)], {CLOSED: ""}, [add(1)], ends=True), 0)
     acts = f"SELECT run_program(); {add('pause(1)')}"
-    busy = Session(Case(At.BLOCKED, [acts], {UNKNOWN: ""}), 1)
+    busy = Session(Case(At.BLOCKED, [acts], {UNKNOWN: ""}), 2 if same_router else 1)
     do(stall)
     idle.prepare()
     busy.send()
@@ -322,11 +322,12 @@ def lost_commits(stall: str, fail_over: str) -> None:
 
 
 def asynchronous_failover() -> None:
-    lost_commits("stop_wal", "replace_killed_leader")
+    lost_commits("stop_wal", "replace_killed_leader", same_router=False)
 
 
 def forced_failover() -> None:
-    lost_commits("stop_wal_of_candidate", "force_failover")
+    """A standby had confirmed the marker, so only a router that has seen the lost commit knows."""
+    lost_commits("stop_wal_of_candidate", "force_failover", same_router=True)
 
 
 def missing_wal() -> None:
