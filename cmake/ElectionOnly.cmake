@@ -2,7 +2,7 @@
 # need. A new file belongs here only if one of these files uses it: the tests packaging_election_only* then fail to link.
 spilo_component(core FOLDERS core FILES model/spelling.cpp model/written_values.cpp PUBLIC Boost::headers fmt::fmt PRIVATE Boost::json)
 spilo_component(runtime
-  FILES os/file_system.cpp os/forks.cpp ports/clock.cpp ports/dcs.cpp runtime/call_set.cpp runtime/cancellation.cpp runtime/election.cpp
+  FILES os/account.cpp os/file_system.cpp os/forks.cpp ports/clock.cpp ports/dcs.cpp runtime/call_set.cpp runtime/cancellation.cpp runtime/election.cpp
         runtime/lease_keeper.cpp runtime/pause.cpp runtime/signal.cpp runtime/system_clock.cpp runtime/with_deadline.cpp
   PUBLIC spilo_core Threads::Threads)
 # The stores' URLs, without the reading of files.

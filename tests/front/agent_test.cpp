@@ -418,7 +418,50 @@ TEST_CASE_FIXTURE(Members, "agent: it waits for a store that is away, and can be
   auto n1 = must(Agent::open(file("n1", 60, store)));
   CHECK(fails(n1.start(1s), Code::timed_out, "keeps trying"));
   CHECK(n1.role() == Agent::Role::none);
+  CHECK(wait_until([&] { return n1.status().store_problem.starts_with("reading"); }, generous));
+  CHECK(n1.status().rule == "waiting-for-store");
+  CHECK_FALSE(n1.status().store_answers);
+  CHECK(fails(n1.detach(50ms), Code::timed_out, "waits for its store"));
   must(n1.stop(generous));
+}
+
+TEST_CASE_FIXTURE(Members, "agent: the next agent takes over the server of a detached one") {
+  const auto path = file("n1");
+  const auto postmaster = [&] { return std::stoi(read(dir / "n1/data/postmaster.pid")); };
+  Journal roles;
+  auto n1 = must(Agent::open(path));
+  CHECK(fails(n1.detach(generous), Code::conflict, "does not run"));
+  must(n1.start(generous, roles_into(roles)));
+  must(n1.wait_for(Agent::Role::primary, generous));
+  const auto server = postmaster();
+
+  auto client = must(Client::from_file(path));
+  must(client.schedule_restart(std::chrono::system_clock::now() + 24h, "n1"));
+  CHECK(fails(n1.detach(generous), Code::conflict, "scheduled restart"));
+  must(client.flush_restart("n1"));
+
+  must(n1.detach(generous));
+  CHECK_FALSE(n1.may_write());
+  CHECK(n1.status().server == Agent::ServerState::unknown);
+  CHECK(fails(n1.stop(generous), Code::conflict, "detached"));
+  CHECK(roles.text() == "none>primary");
+
+  n1 = must(Agent::open(path));
+  must(n1.start(generous));
+  must(n1.wait_for(Agent::Role::primary, generous));
+  CHECK(postmaster() == server);
+  CHECK(n1.status().leader == "n1");
+
+  // In a pause the agent leaves a stopped server alone.
+  must(client.pause());
+  ::kill(server, SIGINT);
+  CHECK(wait_until([&] { return n1.status().server == Agent::ServerState::stopped; }, generous));
+}
+
+TEST_CASE_FIXTURE(Members, "agent: it does not leave a server without a guard") {
+  auto n1 = must(Agent::from_text(read(file("n1")) + "guard: off\n"));
+  must(n1.start(generous));
+  CHECK(fails(n1.detach(generous), Code::conflict, "guard: off"));
 }
 
 TEST_CASE_FIXTURE(Members, "agent: it leads in a process whose children the kernel reaps") {
@@ -434,6 +477,7 @@ TEST_CASE_FIXTURE(Members, "agent: it leads in a process whose children the kern
 
 TEST_CASE_FIXTURE(Members, "agent: mistakes get an error") {
   CHECK(fails(Agent::open(dir / "none.yml"), Code::not_found, "none.yml"));
+  CHECK(fails(Agent::open(file("n1"), {.name = "daemon"}), Code::denied, "only root"));
   std::ofstream(dir / "empty") << "{}";
   const auto unlinked =
       file("n1", 60, "kubernetes: {labels: {a: b}, kubeconfig: " + dir / "empty" + "}");

@@ -3,6 +3,8 @@
 
 #include <doctest/doctest.h>
 
+#include "front/agent_status.hpp"
+
 using namespace spilo;
 
 namespace {
@@ -88,4 +90,33 @@ TEST_CASE("standing: a renewal asks for one read, and the token outlives the lea
 
   status.token = 0;
   CHECK(renewed.after(status, at(4)).token(at(4)) == 7);
+}
+
+TEST_CASE("status: the lag and the server's state are unknown without present evidence") {
+  const TimePoint now{std::chrono::seconds(100)};
+  PublicStatus status;
+  status.alive_until = now;
+  auto& node = status.node.emplace();
+  node.process = NodeView::Process::running;
+  node.role = NodeView::Role::replica;
+  node.replayed = node.received = node.upstream_end = Lsn{1000};
+  auto& cluster = status.cluster.emplace();
+  cluster.leader.emplace();
+  cluster.status.optime = Lsn{1500};
+  const auto lag = [&] { return front::agent_status_of(status, now).lag; };
+
+  CHECK(lag() == -1);
+  status.store_answers = true;
+  CHECK(lag() == 500);
+  node.streaming = true;
+  node.upstream_end = Lsn{1700};
+  CHECK(lag() == 700);
+
+  const auto late = front::agent_status_of(status, now + std::chrono::seconds(1));
+  CHECK(late.server == Agent::ServerState::unknown);
+  CHECK_FALSE(late.store_answers);
+
+  node.process = NodeView::Process::crashed;
+  CHECK(lag() == -1);
+  CHECK_FALSE(front::agent_status_of(status, now).streaming);
 }

@@ -66,6 +66,9 @@ class ClusterTest(Case):
         self.assertIn(f"listen: {n2.host}:{n2.port}", self.text)
         self.assertEqual(n2.tags, {"zone": "zürich", "empty": ""})
         self.assertEqual((self.agent.may_write(), self.agent.token()), (False, None))
+        until(lambda: self.agent.status().lag == 0)
+        status = self.agent.status()
+        self.assertEqual((status.role, status.leader), (spilo.Role.REPLICA, "n1"))
 
         self.assertEqual((self.client.cluster, self.client.clusters()), ("demo", ("demo", "other")))
         versions = [(name, spilo.__version__, None) for name in ("n1", "n2")]

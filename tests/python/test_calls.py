@@ -58,7 +58,7 @@ class ErrorTest(Case):
                 with self.subTest(argument), self.assertRaisesRegex(TypeError, "from_file"):
                     kind(argument)
 
-    def test_an_agent_names_a_missing_system_call(self) -> None:
+    def node_text(self) -> str:
         node = {
             "scope": "demo",
             "name": "n1",
@@ -70,7 +70,18 @@ class ErrorTest(Case):
                 "authentication": {"replication": {"username": "replicator"}},
             },
         }
-        start = f"import spilo; spilo.Agent.from_text({json.dumps(node)!r}).start()"
+        return json.dumps(node)
+
+    def test_an_agent_that_does_not_run(self) -> None:
+        with self.assertRaisesRegex(spilo.InvalidArgumentError, "no-such-user"):
+            spilo.Agent.from_text(self.node_text(), user="no-such-user", keep=["WALG_*"])
+        with spilo.Agent.from_text(self.node_text()) as agent:
+            status = agent.status()
+            self.assertEqual((status.server, status.lag), (spilo.ServerState.UNKNOWN, None))
+            self.assertRaises(spilo.ConflictError, agent.detach)
+
+    def test_an_agent_names_a_missing_system_call(self) -> None:
+        start = f"import spilo; spilo.Agent.from_text({self.node_text()!r}).start()"
         without = (Path(__file__).parent.parent / "support/without_call.py").read_text()
         said = run_python(without, "pidfd_open", "ENOSYS", sys.executable, "-c", start).stderr
         self.assertRegex(said, "UnsupportedError: .*pidfd_open.*Linux 5.9")

@@ -16,6 +16,8 @@ SOURCES = "".join(path.read_text() for path in Path(spilo.__file__).parent.glob(
 
 # The package binds another function that can do all that these do.
 SUPERSEDED = {
+    "spilo_agent_open": "spilo_agent_open_as",
+    "spilo_agent_from_text": "spilo_agent_from_text_as",
     "spilo_client_switchover": "spilo_client_switchover_with",
     "spilo_client_upgrade": "spilo_client_upgrade_keeping",
     "spilo_client_restart": "spilo_client_restart_with",
@@ -109,6 +111,7 @@ class HeaderTest(unittest.TestCase):
             "code": {"OK": 0, **errors},
             "member_role": named("MEMBER_", spilo.MemberRole),
             "role": named("ROLE_", spilo.Role),
+            "server_state": {"SERVER_UNKNOWN": 0, **named("SERVER_", spilo.ServerState)},
             "event": named("EVENT_", spilo.Event),
             "severity": levels,
             "failover_flag": {"ACCEPT_LOSS": _c.ACCEPT_LOSS},

@@ -115,6 +115,11 @@ void spilo_agent_cancel(spilo_agent*);
 int spilo_agent_clone(spilo_agent*, spilo_agent**, char**);
 uint64_t spilo_agent_token(spilo_agent*);
 int spilo_agent_set_tags(spilo_agent*, const char*, int64_t, char**);
+int spilo_agent_open_as(const char*, const char*, const char* const*, spilo_agent**, char**);
+int spilo_agent_from_text_as(const char*, const char*, const char* const*, spilo_agent**, char**);
+int spilo_agent_status(spilo_agent*, spilo_status**, char**);
+void spilo_status_free(spilo_status*);
+int spilo_agent_detach(spilo_agent*, int64_t, char**);
 
 #define NUMBER(name, value) _Static_assert(name == value, #name)
 NUMBER(SPILO_OK, 0);

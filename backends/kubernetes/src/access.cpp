@@ -11,6 +11,7 @@
 #include "config/yaml.hpp"
 #include "core/base64.hpp"
 #include "files.hpp"
+#include "os/account.hpp"
 
 namespace spilo::kubernetes {
 namespace {
@@ -184,7 +185,7 @@ AccessSources AccessSources::of_this_process() {
   };
   AccessSources out;
   out.kubeconfig = variable("KUBECONFIG");
-  out.home = variable("HOME");
+  out.home = assumed_account() != nullptr ? assumed_account()->home : variable("HOME");
   out.pod_host = variable("KUBERNETES_SERVICE_HOST");
   out.pod_port = variable("KUBERNETES_SERVICE_PORT");
   return out;

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "model/codec.hpp"
+#include "os/account.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
 #include "os/spawn.hpp"
@@ -27,9 +28,8 @@ constexpr std::size_t plugin_output_max = 1 << 20;
 Result<pid_t> start_plugin(const CredentialPlugin& plugin, int output) {
   std::vector<std::string> variables;
   for (const auto& [name, value] : plugin.environment) variables.push_back(name + "=" + value);
-  for (char** one = environ; *one != nullptr; ++one)
-    if (!plugin.environment.contains(std::string(*one, std::strcspn(*one, "="))))
-      variables.emplace_back(*one);
+  for (const auto& one : inheritable_variables())
+    if (!plugin.environment.contains(one.substr(0, one.find('=')))) variables.push_back(one);
 
   const auto [pid, failure] = spawn({.argv = plugin.command,
                                      .environment = std::move(variables),

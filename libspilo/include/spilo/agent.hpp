@@ -7,6 +7,7 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "spilo/expected.hpp"
 #include "spilo/guard/place.hpp"
@@ -23,7 +24,7 @@ namespace spilo {
 /// **Your process.** The agent sets no signal handler, its threads receive none of your signals,
 /// and it waits only for its own children. You may reap all children, or ignore SIGCHLD: the agent
 /// runs programs under `/bin/sh`, which reports their status. Do not change the environment while
-/// an agent runs. start() refuses to run as root, or with `PGSERVICE`, `PGHOSTADDR`,
+/// an agent runs. start() refuses to run as root without a User, or with `PGSERVICE`, `PGHOSTADDR`,
 /// `PGTARGETSESSIONATTRS` or `PGOPTIONS` set.
 ///
 /// Only the callback runs with your signal mask: that of the thread that has called start(). A
@@ -38,6 +39,44 @@ class Agent {
     replica,         ///< The node does not lead. Its server follows the leader, or is about to.
     standby_leader,  ///< The node leads a standby cluster, which takes no writes.
     primary,         ///< The node leads, and its server was promoted.
+  };
+
+  /// What PostgreSQL does. The numbers do not change.
+  enum class ServerState {
+    unknown,   ///< The agent has not observed the server yet, has ended, or hangs.
+    stopped,   ///< The server was shut down, or has never run.
+    crashed,   ///< The server has ended without a shutdown.
+    starting,  ///< The server does not accept connections yet.
+    running,   ///< The server accepts connections.
+    stopping,  ///< The server shuts down.
+    hung,      ///< The server does not answer, or can serve no new session.
+  };
+
+  /// What the node has last observed and decided. See status().
+  struct Status {
+    Role role = Role::none;                     ///< As role().
+    ServerState server = ServerState::unknown;  ///< The state of PostgreSQL.
+    bool streaming = false;                     ///< The server is a replica, and receives WAL.
+    std::int64_t lag =
+        -1;  ///< The bytes of WAL that it has not replayed. -1: unknown, or the primary.
+    bool store_answers = false;   ///< The store has answered the last request.
+    std::string store_problem;    ///< Why the store does not answer. Empty: it does, or unknown.
+    std::string leader;           ///< The member with the lock. Empty: none, or unknown.
+    std::string rule;             ///< The rule of the current decision. Empty: there is none.
+    std::string sentence;         ///< What the node does, and why, as a text for people.
+    bool needs_operator = false;  ///< Only an operator can solve the problem in `sentence`.
+  };
+
+  /// The user that runs PostgreSQL, for a process of root. The agent's own threads take this user's
+  /// IDs and groups, so the agent reads its configuration, makes its files and runs all programs as
+  /// this user. Your threads and your callbacks stay root. Do not call `setuid()`, `setgroups()` or
+  /// their relatives while such an agent exists: the C library would end the process.
+  struct User {
+    std::string name;  ///< Such as "postgres". Empty, or the user of this process: nothing changes.
+    /// Programs get the user's `HOME`, `USER`, `LOGNAME` and `SHELL`. Of your variables they get
+    /// `PATH`, `LD_LIBRARY_PATH`, `TZ`, `LANG`, `LANGUAGE`, `LC_*`, `PG*`, and those in this list.
+    /// A name that ends with `*` is a prefix.
+    std::vector<std::string> keep = {};
   };
 
   /// Is called once for each change of the role, in order, on a thread that does nothing else. A
@@ -64,10 +103,14 @@ class Agent {
   /// does. It starts nothing yet. Code::invalid_argument: the message has a line for each mistake.
   /// Code::not_found: the file does not exist.
   static Expected<Agent> open(const std::string& file);
+  /// As open(), for this user. Code::denied: this process can't act as the user.
+  static Expected<Agent> open(const std::string& file, const User& user);
 
   /// As open(), with the content of a node's file as YAML or JSON. It ignores the variables
   /// `PATRONI_*` and `SPILO_*`, so that the agents of one process do not share settings.
   static Expected<Agent> from_text(const std::string& configuration);
+  /// As from_text(), for this user.
+  static Expected<Agent> from_text(const std::string& configuration, const User& user);
 
   /// @{
   /// Moves the agent, which keeps running. The assignment first destroys the agent that it replaces.
@@ -77,6 +120,7 @@ class Agent {
 
   /// Does what stop() does, without a time limit, but begins no callback except for the log. It
   /// waits for a callback that runs on another thread, so hold no mutex that a callback needs.
+  /// After detach() it leaves PostgreSQL alone.
   ~Agent();
 
   /// Sends the messages from `log.level` on to the callback, instead of standard error. A file in
@@ -103,6 +147,10 @@ class Agent {
   /// The latest role. It does not wait.
   Role role() const;
 
+  /// The latest status, for a readiness probe or a dashboard. It does not wait, and sends no request.
+  /// The agent observes its server after each change, and at least once in each `loop_wait`.
+  Status status() const;
+
   /// True if the server is a running primary, and may_write() is false on all other members. It
   /// does not wait, and reads the clock: so it becomes false at the end of the lease even if the
   /// agent's thread hangs, or if the cluster is paused.
@@ -121,8 +169,8 @@ class Agent {
   /// end, or Code::cancelled.
   Expected<void> wait_for(Role role, TimeLimit limit) const;
 
-  /// Waits until the agent has ended. Successful if stop() has ended it. Otherwise the failure is
-  /// Code::timed_out, or the reason why the node could not go on.
+  /// Waits until the agent has ended. Successful if stop() or detach() has ended it. Otherwise the
+  /// failure is Code::timed_out, or the reason why the node could not go on.
   Expected<void> wait(TimeLimit limit) const;
 
   /// Reads the node's file again and applies it, as `spilod` does at SIGHUP. A file with a mistake
@@ -141,7 +189,19 @@ class Agent {
 
   /// Hands the lock over, stops PostgreSQL unless the cluster is paused, and ends the agent. Outside
   /// of callbacks it also waits for the last callback. After Code::timed_out the stop goes on.
+  /// Code::conflict: the agent was detached, so PostgreSQL runs on.
   Expected<void> stop(TimeLimit limit);
+
+  /// Ends the agent, and leaves PostgreSQL, its guard and the lock to the next agent. Your program
+  /// can then call `exec()`, or exit and start again. It waits for a moment without a task or a
+  /// switchover, and renews the lease. If no agent takes a primary over before that lease ends, the
+  /// guard kills the primary, and another member leads.
+  ///
+  /// OnRole is not called, because the server keeps its role. But role() is Role::none, and
+  /// may_write() is false. Code::timed_out: no such moment has come, and the agent runs on.
+  /// Code::conflict: the agent does not run, has `guard: off`, or has a scheduled restart.
+  /// Code::ambiguous: the agent may be detaching; wait() tells.
+  Expected<void> detach(TimeLimit limit);
 
   /// Ends the running and all later calls of this object that have a time limit. Such a call gives
   /// Code::cancelled if it has changed nothing, and Code::ambiguous if its change goes on. The agent
@@ -164,5 +224,7 @@ class Agent {
 
 /// The role's name as it is written above, such as "standby_leader". The text is never freed.
 const char* to_text(Agent::Role role) noexcept;
+/// The same for the state of the server, such as "running".
+const char* to_text(Agent::ServerState state) noexcept;
 
 }  // namespace spilo

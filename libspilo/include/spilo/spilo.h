@@ -471,6 +471,31 @@ enum spilo_role {
   SPILO_ROLE_PRIMARY = 3          ///< The node leads, and its server was promoted.
 };
 
+/// What PostgreSQL does.
+enum spilo_server_state {
+  SPILO_SERVER_UNKNOWN = 0,   ///< The agent has not observed the server yet, has ended, or hangs.
+  SPILO_SERVER_STOPPED = 1,   ///< The server was shut down, or has never run.
+  SPILO_SERVER_CRASHED = 2,   ///< The server has ended without a shutdown.
+  SPILO_SERVER_STARTING = 3,  ///< The server does not accept connections yet.
+  SPILO_SERVER_RUNNING = 4,   ///< The server accepts connections.
+  SPILO_SERVER_STOPPING = 5,  ///< The server shuts down.
+  SPILO_SERVER_HUNG = 6       ///< The server does not answer, or can serve no new session.
+};
+
+/// What an agent's node has last observed and decided. No text is null. Since 0.5.0.
+typedef struct spilo_status {
+  int role;           ///< A #spilo_role.
+  int server;         ///< A #spilo_server_state.
+  int streaming;      ///< 1: the server is a replica, and receives WAL.
+  int64_t lag;        ///< The bytes of WAL that it has not replayed. -1: unknown, or the primary.
+  int store_answers;  ///< 1: the store has answered the last request.
+  const char* store_problem;  ///< Why the store does not answer. Empty: it does, or unknown.
+  const char* leader;         ///< The member with the lock. Empty: none, or unknown.
+  const char* rule;           ///< The rule of the current decision. Empty: there is none.
+  const char* sentence;       ///< What the node does, and why, as a text for people.
+  int needs_operator;         ///< 1: only an operator can solve the problem in `sentence`.
+} spilo_status;
+
 /// Gets each change of the #spilo_role once, in order.
 typedef void (*spilo_on_role)(void* context, int from, int to);
 
@@ -492,6 +517,17 @@ typedef void (*spilo_on_demotion)(void* context, const char* reason);
 int spilo_agent_open(const char* path, spilo_agent** agent, char** error);
 /// As spilo_agent_open(), with the file's content as YAML or JSON. Since 0.3.0.
 int spilo_agent_from_text(const char* configuration, spilo_agent** agent, char** error);
+/// As spilo_agent_open(), for a process of root: see spilo::Agent::User. `user` runs PostgreSQL.
+/// `keep` lists further variables that programs inherit, and ends with null. Both can be null.
+/// Since 0.5.0.
+int spilo_agent_open_as(
+    const char* path, const char* user, const char* const* keep, spilo_agent** agent, char** error);
+/// As spilo_agent_from_text(), with `user` and `keep` as for spilo_agent_open_as(). Since 0.5.0.
+int spilo_agent_from_text_as(const char* configuration,
+                             const char* user,
+                             const char* const* keep,
+                             spilo_agent** agent,
+                             char** error);
 /// Sends the log to `on_log`, instead of standard error. Call it before the start. Since 0.3.0.
 int spilo_agent_on_log(spilo_agent* agent, spilo_on_log on_log, void* context, char** error);
 /// Calls back before this leader stops its server on purpose, and waits for the callback for at most
@@ -501,13 +537,17 @@ int spilo_agent_before_demotion(spilo_agent* agent,
                                 void* context,
                                 int64_t patience_ms,
                                 char** error);
-/// Stops the agent without a time limit, and frees it.
+/// Stops the agent without a time limit, unless it was detached, and frees it.
 void spilo_agent_close(spilo_agent* agent);
 /// Starts the node. After #SPILO_TIMED_OUT it keeps waiting for its store. `on_role` can be null.
 int spilo_agent_start(
     spilo_agent* agent, spilo_on_role on_role, void* context, int64_t limit_ms, char** error);
 /// The latest #spilo_role. It does not wait.
 int spilo_agent_role(spilo_agent* agent);
+/// The latest status. It does not wait, and sends no request. Since 0.5.0.
+int spilo_agent_status(spilo_agent* agent, spilo_status** status, char** error);
+/// Frees a status with its texts.
+void spilo_status_free(spilo_status* status);
 /// 1 if the server is a running primary, and all other members get 0. After the lock of the old
 /// leader was revoked, the new primary gets 0 for one more `ttl`.
 int spilo_agent_may_write(spilo_agent* agent);
@@ -515,7 +555,7 @@ int spilo_agent_may_write(spilo_agent* agent);
 uint64_t spilo_agent_token(spilo_agent* agent);
 /// Waits until the node has this #spilo_role.
 int spilo_agent_wait_for(spilo_agent* agent, int role, int64_t limit_ms, char** error);
-/// Waits until the agent has ended. Successful if spilo_agent_stop() has ended it.
+/// Waits until the agent has ended. Successful if it was stopped or detached.
 int spilo_agent_wait(spilo_agent* agent, int64_t limit_ms, char** error);
 /// Reads the node's file again and applies it.
 int spilo_agent_reload(spilo_agent* agent, int64_t limit_ms, char** error);
@@ -529,6 +569,9 @@ int spilo_agent_reload_text(spilo_agent* agent,
 int spilo_agent_set_tags(spilo_agent* agent, const char* tags, int64_t limit_ms, char** error);
 /// Hands the lock over, stops PostgreSQL unless the cluster is paused, and ends the agent.
 int spilo_agent_stop(spilo_agent* agent, int64_t limit_ms, char** error);
+/// Ends the agent, and leaves PostgreSQL, its guard and the lock to the next agent: see
+/// spilo::Agent::detach. After #SPILO_TIMED_OUT the agent runs on. Since 0.5.0.
+int spilo_agent_detach(spilo_agent* agent, int64_t limit_ms, char** error);
 /// As spilo_client_cancel(), for this handle's calls with a `limit_ms`. The agent keeps running.
 /// Since 0.3.0.
 void spilo_agent_cancel(spilo_agent* agent);

@@ -3,22 +3,23 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from . import _c as c
-from ._convert import as_json, decode, milliseconds
+from ._caller import Caller
+from ._convert import as_json, decode, milliseconds, text_list
 from ._errors import InvalidArgumentError, opening_file
 from ._library import Handle
 from ._service import Service
-from ._values import LOG_LEVELS, Path, Role
+from ._values import LOG_LEVELS, Path, Role, Status
 
 
 class Agent(Service):
     """Does what `spilod` does: it runs one PostgreSQL server, its guard and the REST interface.
 
     Make one with from_file() or from_text(). It runs from start() until stop(), close() or the end
-    of the program. The process must not run as root, or change its environment meanwhile.
+    of the program. The process must not change its environment or its user meanwhile.
     Callbacks come on threads of the library, and can call any method.
     """
 
@@ -28,15 +29,21 @@ class Agent(Service):
         super().__init__(handle, c.agent_clone, c.agent_cancel, c.agent_stop, stop_timeout=None)
 
     @classmethod
-    def from_file(cls, path: Path) -> "Agent":
-        """Reads a node's file or directory, and the variables PATRONI_* and SPILO_*."""
+    def from_file(cls, path: Path, *, user: str | None = None, keep: Sequence[str] = ()) -> "Agent":
+        """Reads a node's file or directory, and the variables PATRONI_* and SPILO_*.
+
+        A process of root names the `user` that runs PostgreSQL. That user's programs inherit few
+        variables, such as PATH and PG*. `keep` names further ones, such as "WALG_*".
+        """
         with opening_file():
-            return cls(c.agent_open(path))
+            return cls(c.agent_open_as(path, user, text_list(keep)))
 
     @classmethod
-    def from_text(cls, configuration: str) -> "Agent":
+    def from_text(
+        cls, configuration: str, *, user: str | None = None, keep: Sequence[str] = ()
+    ) -> "Agent":
         """Takes the content of a node's file as YAML or JSON, and ignores those variables."""
-        return cls(c.agent_from_text(configuration))
+        return cls(c.agent_from_text_as(configuration, user, text_list(keep)))
 
     def on_log(self, callback: Callable[[int, str], object]) -> None:
         """Sends the log to the callback instead of standard error. Call it before start().
@@ -79,6 +86,10 @@ class Agent(Service):
         """The latest role. It does not wait."""
         return Role(c.agent_role(self._use()))
 
+    def status(self) -> Status:
+        """The latest status of the server, the store and the node. It does not wait."""
+        return c.agent_status(self._use())
+
     def may_write(self) -> bool:
         """True if the server is a running primary, and all other members get False.
 
@@ -97,7 +108,7 @@ class Agent(Service):
         self._read(c.agent_wait_for, role.value, timeout=timeout)
 
     def wait(self, *, timeout: float | None = None) -> None:
-        """Waits until the agent has ended. Raises the reason, unless the agent was stopped."""
+        """Waits until the agent has ended. Raises the reason, unless it was told to end."""
         self._read(c.agent_wait, timeout=timeout)
 
     def reload(self, configuration: str | None = None, *, timeout: float | None = 30) -> None:
@@ -118,3 +129,11 @@ class Agent(Service):
     def stop(self, *, timeout: float | None = None) -> None:
         """Hands the lock over, stops PostgreSQL unless the cluster is paused, and ends the agent."""
         self._change(c.agent_stop, timeout=timeout)
+
+    def detach(self, *, timeout: float | None = 30) -> None:
+        """Ends the agent, and leaves PostgreSQL, its guard and the lock to the next agent.
+
+        Start that agent at once: the guard kills a primary at the end of its lease. After a
+        timeout nothing has changed, and this agent runs on.
+        """
+        Caller._change(self, c.agent_detach, timeout=timeout)

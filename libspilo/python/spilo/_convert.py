@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from ctypes import Array, c_char_p
 from datetime import datetime, timedelta, timezone
 from typing import Any
@@ -57,11 +57,18 @@ def date_of_ms(at_ms: int) -> datetime | None:
 
 def options(pairs: Iterable[tuple[str, Path | int | None]]) -> "Array[c_char_p]":
     """Makes a list of names and values that ends with null. It leaves out the values None."""
-    texts: list[bytes] = []
+    texts: list[Path] = []
     for name, value in pairs:
         if value is not None:
-            texts += encode(name), encode(f"{value:d}" if isinstance(value, int) else value)
-    return (c_char_p * (len(texts) + 1))(*texts)
+            texts += name, f"{value:d}" if isinstance(value, int) else value
+    return text_list(texts)
+
+
+def text_list(texts: Sequence[Path]) -> "Array[c_char_p]":
+    """Makes a list that ends with null."""
+    if isinstance(texts, str):
+        raise TypeError("expected a list of texts, not one text")
+    return (c_char_p * (len(texts) + 1))(*map(encode, texts))
 
 
 def as_json(settings: Mapping[str, Any]) -> str:

@@ -75,6 +75,35 @@ class State(Structure):
         )
 
 
+class Status(Structure):
+    _fields_ = [
+        ("role", c_int),
+        ("server", c_int),
+        ("streaming", c_int),
+        ("lag", c_int64),
+        ("store_answers", c_int),
+        ("store_problem", c_char_p),
+        ("leader", c_char_p),
+        ("rule", c_char_p),
+        ("sentence", c_char_p),
+        ("needs_operator", c_int),
+    ]
+
+    def copy(self) -> values.Status:
+        return values.Status(
+            role=values.Role(self.role),
+            server=values.ServerState(self.server),
+            streaming=bool(self.streaming),
+            lag=self.lag if self.lag >= 0 else None,
+            store_answers=bool(self.store_answers),
+            store_problem=decode(self.store_problem) or None,
+            leader=decode(self.leader) or None,
+            rule=decode(self.rule) or None,
+            sentence=decode(self.sentence),
+            needs_operator=bool(self.needs_operator),
+        )
+
+
 class Names(Structure):
     _fields_ = [("names", POINTER(c_char_p)), ("count", c_size_t)]
 

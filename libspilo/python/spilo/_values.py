@@ -44,6 +44,18 @@ class Role(_Growing):
     PRIMARY = 3  # The node leads, and its server was promoted.
 
 
+class ServerState(_Growing):
+    """What the PostgreSQL server of an agent does."""
+
+    UNKNOWN = 0  # The agent has not observed the server yet, has ended, or hangs.
+    STOPPED = 1  # The server was shut down, or has never run.
+    CRASHED = 2  # The server has ended without a shutdown.
+    STARTING = 3  # The server does not accept connections yet.
+    RUNNING = 4  # The server accepts connections.
+    STOPPING = 5  # The server shuts down.
+    HUNG = 6  # The server does not answer, or can serve no new session.
+
+
 class Event(_Growing):
     """What happens to one grant of an election's lock."""
 
@@ -101,6 +113,22 @@ class Member:
     scheduled_restart: datetime | None
     site: str | None = None  # Its zone.
     unfit: tuple[str, ...] = ()  # What it lacks: a logical slot, a library or a locale.
+
+
+@dataclass(frozen=True, kw_only=True)
+class Status:
+    """What an agent's node has last observed and decided."""
+
+    role: Role
+    server: ServerState
+    streaming: bool  # The server is a replica, and receives WAL.
+    lag: int | None  # The bytes of WAL that it has not replayed. None for the primary, too.
+    store_answers: bool  # The store has answered the last request.
+    store_problem: str | None
+    leader: str | None
+    rule: str | None  # The rule of the current decision.
+    sentence: str  # What the node does, and why.
+    needs_operator: bool  # Only an operator can solve the problem in `sentence`.
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -9,21 +9,68 @@ namespace spilo::c {
 
 static_assert(SPILO_ROLE_PRIMARY == static_cast<int>(Agent::Role::primary));
 static_assert(SPILO_LOG_CRITICAL == static_cast<int>(Agent::Severity::critical));
+static_assert(SPILO_SERVER_HUNG == static_cast<int>(Agent::ServerState::hung));
+
+namespace {
+
+class OwnedStatus : public spilo_status {
+ public:
+  explicit OwnedStatus(Agent::Status all) : spilo_status{}, all_(std::move(all)) {
+    role = static_cast<int>(all_.role);
+    server = static_cast<int>(all_.server);
+    streaming = all_.streaming;
+    lag = all_.lag;
+    store_answers = all_.store_answers;
+    store_problem = all_.store_problem.c_str();
+    leader = all_.leader.c_str();
+    rule = all_.rule.c_str();
+    sentence = all_.sentence.c_str();
+    needs_operator = all_.needs_operator;
+  }
+
+ private:
+  Agent::Status all_;
+};
+
+Agent::User user_of(const char* name, const char* const* keep) {
+  Agent::User user{.name = or_empty(name)};
+  for (; keep != nullptr && *keep != nullptr; ++keep) user.keep.emplace_back(*keep);
+  return user;
+}
+
+}  // namespace
 
 extern "C" {
 
 int spilo_agent_open(const char* path, spilo_agent** agent, char** error) {
+  return spilo_agent_open_as(path, nullptr, nullptr, agent, error);
+}
+
+int spilo_agent_open_as(const char* path,
+                        const char* user,
+                        const char* const* keep,
+                        spilo_agent** agent,
+                        char** error) {
   const auto open = [&] {
     auto& out = *given(agent, "agent");
-    out = new spilo_agent{value_of(Agent::open(given(path, "path")))};
+    out = new spilo_agent{value_of(Agent::open(given(path, "path"), user_of(user, keep)))};
   };
   return guarded(error, open, agent);
 }
 
 int spilo_agent_from_text(const char* configuration, spilo_agent** agent, char** error) {
+  return spilo_agent_from_text_as(configuration, nullptr, nullptr, agent, error);
+}
+
+int spilo_agent_from_text_as(const char* configuration,
+                             const char* user,
+                             const char* const* keep,
+                             spilo_agent** agent,
+                             char** error) {
   const auto open = [&] {
     auto& out = *given(agent, "agent");
-    out = new spilo_agent{value_of(Agent::from_text(given(configuration, "configuration")))};
+    given(configuration, "configuration");
+    out = new spilo_agent{value_of(Agent::from_text(configuration, user_of(user, keep)))};
   };
   return guarded(error, open, agent);
 }
@@ -66,6 +113,18 @@ int spilo_agent_start(
 
 int spilo_agent_role(spilo_agent* agent) {
   return static_cast<int>(agent != nullptr ? agent->role() : Agent::Role::none);
+}
+
+int spilo_agent_status(spilo_agent* agent, spilo_status** status, char** error) {
+  const auto read = [&] {
+    auto& out = *given(status, "status");
+    out = new OwnedStatus(given(agent, "agent")->status());
+  };
+  return guarded(error, read, status);
+}
+
+void spilo_status_free(spilo_status* status) {
+  delete static_cast<OwnedStatus*>(status);
 }
 
 int spilo_agent_may_write(spilo_agent* agent) {
@@ -111,6 +170,10 @@ int spilo_agent_set_tags(spilo_agent* agent, const char* tags, int64_t limit_ms,
 
 int spilo_agent_stop(spilo_agent* agent, int64_t limit_ms, char** error) {
   return guarded(error, [&] { value_of(given(agent, "agent")->stop(TimeLimit(limit_ms))); });
+}
+
+int spilo_agent_detach(spilo_agent* agent, int64_t limit_ms, char** error) {
+  return guarded(error, [&] { value_of(given(agent, "agent")->detach(TimeLimit(limit_ms))); });
 }
 
 void spilo_agent_cancel(spilo_agent* agent) {

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "added_store.hpp"
+#include "os/account.hpp"
 #include "store_settings.hpp"
 
 namespace spilo::config {
@@ -41,11 +42,12 @@ Result<std::vector<Path>> plugin_folders() {
 
 // A user who can replace the file, or a directory above it, could run code in this process.
 Result<void> check_plugin_owners(const Path& file) {
+  const uid_t process_owner = assumed_account() != nullptr ? 0 : ::geteuid();
   for (auto path = file; path != path.root_path(); path = path.parent_path()) {
     struct stat seen {};
     if (::stat(path.c_str(), &seen) != 0)
       return Error(errc::denied, fmt::format("{}: {}", path.string(), std::strerror(errno)));
-    if (seen.st_uid != 0 && seen.st_uid != ::geteuid())
+    if (seen.st_uid != 0 && seen.st_uid != process_owner)
       return Error(errc::denied,
                    fmt::format("{0} belongs to another user ({1}); run `chown root {0}`",
                                path.string(),

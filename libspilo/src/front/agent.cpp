@@ -1,16 +1,19 @@
 #include "spilo/agent.hpp"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <cstdlib>
 #include <utility>
 
 #include "agent_source.hpp"
+#include "agent_status.hpp"
 #include "callbacks.hpp"
 #include "config/config_file.hpp"
 #include "config/own_tags.hpp"
 #include "handle.hpp"
 #include "log_relay.hpp"
+#include "os/account.hpp"
 #include "os/kernel.hpp"
 #include "os/spawn.hpp"
 #include "runtime/is_cancelled.hpp"
@@ -28,7 +31,7 @@ namespace spilo {
 namespace {
 
 // What spilod changes in its own process, a library can only ask for.
-Expected<void> check_process() {
+Expected<void> check_process(bool names_user) {
   if (auto problem = kernel_problem(); !problem.empty())
     return Failure{Code::unsupported, std::move(problem)};
   for (const char* name : {"PGSERVICE", "PGHOSTADDR", "PGTARGETSESSIONATTRS", "PGOPTIONS"})
@@ -37,6 +40,11 @@ Expected<void> check_process() {
                      fmt::format("the variable {} would change the agent's connections to "
                                  "PostgreSQL; remove it with unsetenv() first",
                                  name)};
+  if (!names_user && ::geteuid() == 0)
+    return Failure{
+        Code::invalid_argument,
+        "this process runs as root, and PostgreSQL refuses that. Name the user that owns "
+        "the data directory when you open the agent, or run the program as that user"};
   return {};
 }
 
@@ -59,9 +67,35 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
     front::Standing standing{};
     Expected<void> end;
     std::shared_ptr<const PublicStatus> status = {};
+    bool detached = false;
   };
 
   // ---- on the worker's thread -------------------------------------------------------------------
+  // All files are read on this thread, so root follows no link of the user.
+  Async<void> prepare(User user, std::string file) {
+    if (!user.name.empty()) {
+      const auto assumed = assume_account(user.name, user.keep);
+      if (assumed.has_error()) co_return assumed;
+    }
+    if (!file.empty()) {
+      const auto readable = config::check_config_file(file);
+      if (readable.has_error() && assumed_account() != nullptr &&
+          !readable.error().is(errc::not_found))
+        co_return Error(errc::invalid_argument,
+                        fmt::format("the user `{}` can't read the configuration file {}. Give that "
+                                    "user access, or pass the configuration as a text",
+                                    user.name,
+                                    file));
+      if (readable.has_error()) co_return readable;
+    }
+    try {
+      loaded = source.load();
+    } catch (const std::exception& error) {
+      co_return Error(errc::unavailable, front::no_resources(error).message);
+    }
+    co_return Result<void>();
+  }
+
   boost::asio::awaitable<void> run() {
     make_node();
     const auto status = co_await node->run();
@@ -131,6 +165,8 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
   }
 
   void show(const front::Standing& next) {
+    if (shown.get().detached) return;  // the server keeps its role
+
     Role before{};
     shown.change([&](State& state) { before = std::exchange(state.standing, next).role(); });
 
@@ -214,11 +250,49 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
     co_return since;
   }
 
+  Result<void> try_detach() {
+    if (shown.get().detached) return {};
+    if (!node) return Error(errc::conflict, "the agent does not run");
+    if (!node->config().guard)
+      return Error(errc::conflict,
+                   "with `guard: off`, nothing would fence a primary without an agent. Pause the "
+                   "cluster and stop the agent instead");
+    if (node->supervisor() == nullptr)
+      return Error(errc::unavailable, "the agent waits for its store, or for a major upgrade");
+
+    auto left = node->supervisor()->try_detach();
+    if (left.has_value())
+      shown.change([](State& state) {
+        state.detached = true;
+        state.standing = {};
+      });
+    return left;
+  }
+
+  Async<void> detach(TimePoint deadline, std::shared_ptr<const Handle> handle) {
+    auto& clock = worker.clock();
+    for (;;) {
+      const auto left = try_detach();
+      if (left.has_value() || !left.error().is(errc::unavailable)) co_return left;
+
+      const bool slept = co_await sleep_until(clock, clock.now() + std::chrono::milliseconds(10));
+      if (!slept || handle->cancelled) co_return Error(errc::cancelled, "the agent runs on");
+      if (clock.now() >= deadline)
+        co_return Error(errc::timed_out,
+                        "the agent has not detached, and runs on: " + left.error().detail());
+    }
+  }
+
   // ---- on any thread ----------------------------------------------------------------------------
-  static Expected<Agent> open(front::AgentSource from) {
+  // `file` is empty for a text.
+  static Expected<Agent> open(front::AgentSource from, const User& user, const std::string& file) {
     auto impl = std::make_shared<Impl>();
     impl->source = std::move(from);
-    impl->loaded = impl->source.load();
+    impl->names_user = !user.name.empty();
+    const auto prepared = impl->worker.call<void>(
+        TimeLimit::max(),
+        [self = impl.get(), user, file](TimePoint) { return self->prepare(user, file); });
+    if (!prepared) return prepared.error();
     if (!impl->loaded.config) return front::failure_of(impl->loaded.problems);
     return Agent(std::move(impl));
   }
@@ -270,7 +344,18 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
   }
 
   static Failure ended(const State& state) {
-    return state.end ? Failure{Code::cancelled, "the agent was stopped"} : state.end.error();
+    if (!state.end) return state.end.error();
+    return Failure{Code::cancelled,
+                   state.detached ? "the agent was detached" : "the agent was stopped"};
+  }
+
+  // Waits for the end of the agent, and then for its last callbacks.
+  Expected<void> finish(TimePoint deadline, const Handle& handle) {
+    const auto left = std::max(deadline - worker.clock().now(), Duration{});
+    auto end = wait(std::chrono::ceil<TimeLimit>(left), handle, front::cancelled_late());
+    handle.flush(callbacks, worker, deadline);
+    if (relay) handle.flush(relay->callbacks(), worker, deadline);
+    return end;
   }
 
   void close() {
@@ -293,6 +378,7 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
   front::Callbacks callbacks;
   front::Shown<State> shown;
   front::AgentSource source;
+  bool names_user = false;
   config::Loaded loaded;  // as last read, without `tags`
   json::Value tags;       // of set_tags()
   std::shared_ptr<const OnRole> on_role;
@@ -308,17 +394,23 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
   std::optional<Node> node;
 };
 
-Expected<Agent> Agent::open(const std::string& file) try {
+Expected<Agent> Agent::open(const std::string& file) {
+  return open(file, User());
+}
+
+Expected<Agent> Agent::open(const std::string& file, const User& user) try {
   if (file.empty()) return Failure{Code::invalid_argument, "the path of the node's file is empty"};
-  if (const auto readable = config::check_config_file(file); !readable)
-    return front::failure_of(readable.error());
-  return Impl::open(front::AgentSource::file(file));
+  return Impl::open(front::AgentSource::file(file), user, file);
 } catch (const std::runtime_error& error) {
   return front::no_resources(error);
 }
 
-Expected<Agent> Agent::from_text(const std::string& configuration) try {
-  return Impl::open(front::AgentSource::text(configuration));
+Expected<Agent> Agent::from_text(const std::string& configuration) {
+  return from_text(configuration, User());
+}
+
+Expected<Agent> Agent::from_text(const std::string& configuration, const User& user) try {
+  return Impl::open(front::AgentSource::text(configuration), user, "");
 } catch (const std::runtime_error& error) {
   return front::no_resources(error);
 }
@@ -384,7 +476,7 @@ Expected<void> Agent::start(TimeLimit limit, OnRole on_role) {
   if (handle->cancelled) return front::cancelled_early();
 
   host_may_reap() = true;
-  if (auto fit = check_process(); !fit) {
+  if (auto fit = check_process(impl->names_user); !fit) {
     impl->shown.change([&](Impl::State& state) {
       if (state.phase == Impl::Phase::opened) state = {.phase = Impl::Phase::ended, .end = fit};
     });
@@ -398,12 +490,31 @@ Expected<void> Agent::start(TimeLimit limit, OnRole on_role) {
   if (state.phase == Impl::Phase::ready) return {};
   if (state.phase == Impl::Phase::ended) return Impl::ended(state);
   if (handle->cancelled) return front::cancelled_late();
+  const bool lacks_store = state.status && !state.status->store_problem.empty();
   return Failure{Code::timed_out,
-                 "the node is not ready yet, and keeps trying; its log says what it waits for"};
+                 "the node is not ready yet, and keeps trying; " +
+                     (lacks_store ? "it waits for the store: " + state.status->store_problem
+                                  : "its log says what it waits for")};
 }
 
 Agent::Role Agent::role() const {
   return impl_ ? impl_->shown.get().standing.role() : Role::none;
+}
+
+Agent::Status Agent::status() const {
+  if (!impl_) return {};
+  const auto state = impl_->shown.get();
+
+  Status out;
+  if (state.phase == Impl::Phase::ended || state.detached)
+    out.sentence = Impl::ended(state).message;
+  else if (state.status)
+    out = front::agent_status_of(*state.status, impl_->worker.clock().now());
+  else
+    out.sentence =
+        state.phase == Impl::Phase::opened ? "the agent was not started" : "the agent starts";
+  out.role = state.standing.role();
+  return out;
 }
 
 bool Agent::may_write() const {
@@ -499,10 +610,35 @@ Expected<void> Agent::stop(TimeLimit limit) {
 
   const auto deadline = impl->worker.deadline(limit);
   impl->ask_to_stop();
-  auto ended = impl->wait(limit, *handle, front::cancelled_late());
-  handle->flush(impl->callbacks, impl->worker, deadline);
-  if (impl->relay) handle->flush(impl->relay->callbacks(), impl->worker, deadline);
-  return ended;
+  auto ended = impl->finish(deadline, *handle);
+  if (!impl->shown.get().detached) return ended;
+  return Failure{
+      Code::conflict,
+      "the agent was detached, so PostgreSQL runs on; start a new agent, and stop that one"};
+}
+
+Expected<void> Agent::detach(TimeLimit limit) {
+  const auto impl = impl_;
+  const auto handle = handle_;
+  if (!impl) return front::closed();
+
+  const auto deadline = impl->worker.deadline(limit);
+  auto begun = impl->worker.call<void>(
+      limit,
+      [self = impl.get(), handle](TimePoint until) { return self->detach(until, handle); },
+      &handle->cancelled);
+  if (!impl->shown.get().detached) return begun;
+
+  auto ended = impl->finish(deadline, *handle);
+  if (ended || ended.error().code != Code::timed_out) return ended;
+  return Failure{Code::ambiguous, "the agent has begun to detach, but has not ended yet"};
+}
+
+const char* to_text(Agent::ServerState state) noexcept {
+  constexpr const char* names[] = {
+      "unknown", "stopped", "crashed", "starting", "running", "stopping", "hung"};
+  const auto index = static_cast<std::size_t>(state);
+  return names[index < std::size(names) ? index : 0];
 }
 
 const char* to_text(Agent::Role role) noexcept {

@@ -142,6 +142,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     if (refused) break;
     const auto error = snapshot.error().in("reading the cluster");
     const auto problem = error.text();
+    stand_in->note_store_problem(problem);
     if (problem != told) logger.warning("waiting on {}: {}", store_name, problem);
     if (told.empty() && last_config && last_config->pause)
       logger.warning(

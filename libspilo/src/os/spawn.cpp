@@ -4,9 +4,22 @@
 #include <spawn.h>
 #include <unistd.h>
 
+#include <climits>
 #include <csignal>
 
+#include "account.hpp"
+
 namespace spilo {
+namespace {
+
+// A program of another user must not get into root's directory by inheriting it.
+bool may_inherit_directory() {
+  char path[PATH_MAX];
+  return assumed_account() == nullptr ||
+         (::getcwd(path, sizeof path) != nullptr && ::access(path, X_OK) == 0);
+}
+
+}  // namespace
 
 std::vector<char*> null_terminated(std::vector<std::string>& texts) {
   std::vector<char*> out;
@@ -41,6 +54,7 @@ Spawned spawn(Spawn order) {
     ::posix_spawn_file_actions_adddup2(&actions, descriptor, next++);
   ::posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
   ::posix_spawn_file_actions_addclosefrom_np(&actions, next);
+  if (order.working_directory.empty() && !may_inherit_directory()) order.working_directory = "/";
   if (!order.working_directory.empty())
     ::posix_spawn_file_actions_addchdir_np(&actions, order.working_directory.c_str());
 

@@ -123,7 +123,7 @@ void StandIn::show(NodeView view) {
   status->state = ha::member_state(identity_, facts, {});
   status->role = ha::member_role(identity_, facts, {});
   status->node = std::move(facts.node);
-  status->store_problem = "it has not answered since this agent started";
+  status->store_problem = store_problem_;
   status->read_failed = true;  // a leader must not end its server for this node: see makes_room()
   status->failsafe_active = !promised().empty();
   status->rule = "waiting-for-store";

@@ -51,6 +51,8 @@ class StandIn {
   void end_leaderless_primary(std::string_view store);
   // During a pause, the stand-in does not end a primary that has never had a lease.
   void note_pause(bool paused) noexcept { paused_ = paused; }
+  // The next status shows why the last read of the store has failed.
+  void note_store_problem(std::string problem) { store_problem_ = std::move(problem); }
 
  private:
   // Returns the questions of leaders whose promises have not expired.
@@ -72,6 +74,7 @@ class StandIn {
   ha::Memory memory_;                              // has the promises
   std::map<NodeName, FailsafeQuestion> accepted_;  // the last question of each leader
   TimePoint start_not_before_{};
+  std::string store_problem_ = "it has not answered since this agent started";
 };
 
 }  // namespace spilo

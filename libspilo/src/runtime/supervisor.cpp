@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "core/assert.hpp"
+#include "detach.hpp"
 #include "fencing.hpp"
 #include "leader_prober.hpp"
 #include "model/upgrade.hpp"
@@ -60,6 +61,7 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
   void step(ha::Event event) {
     const auto name = ha::name_of(event);
     if (std::holds_alternative<ha::IdentityChanged>(event)) parts->fencing.note_reload();
+    if (std::holds_alternative<ha::LeaseRenewed>(event)) renewed_at = ports.clock.now();
     auto decision = machine.step(ports.clock.now(), ports.clock.wall_now(), std::move(event));
     keeper->set_ttl(ha::timing(machine.identity(), machine.facts()).ttl);
     keeper->set_margin(machine.facts().watchdog_margin);
@@ -183,6 +185,30 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
     post(ha::Woke{});
   }
 
+  Result<void> try_detach() {
+    if (finished || !executor) return Error(errc::unavailable, "the agent is starting or ending");
+    if (auto quiet = check_detach(machine, *ports.board.get()); !quiet) return quiet;
+    if (!mailbox.empty()) return Error(errc::unavailable, "the agent is busy");
+
+    // The next agent gets nearly a whole lease.
+    const auto now = ports.clock.now();
+    const auto ttl = ha::timing(machine.identity(), machine.facts()).ttl;
+    if (machine.facts().session.empty() || now > renewed_at + ttl / 20) {
+      keeper->ask_now();
+      return Error(errc::unavailable, "the store has not renewed the lease yet");
+    }
+
+    const auto deadline = ports.guard.deadline();
+    if (deadline == TimePoint{})
+      logger.info("detaching from PostgreSQL");
+    else
+      logger.info(
+          "detaching from PostgreSQL; the guard kills it unless an agent is back in {:.1f}s",
+          in_seconds(deadline - now));
+    finish(0, false);
+    return {};
+  }
+
   void finish(int exit_status, bool end_session) {
     if (finished) return;
     finished = true;
@@ -226,6 +252,7 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
   bool finished = false;
   bool must_end_session = false;
   int outcome = 0;
+  TimePoint renewed_at{};  // when the store has last answered a renewal
 
   boost::asio::cancellation_signal timer_cancel;
   TimePoint timer_at{};
@@ -270,6 +297,9 @@ Supervisor::~Supervisor() {
 
 void Supervisor::post(ha::Event event) {
   impl_->post(std::move(event));
+}
+Result<void> Supervisor::try_detach() {
+  return impl_->try_detach();
 }
 void Supervisor::observe(Observer observer) {
   impl_->observer = std::move(observer);

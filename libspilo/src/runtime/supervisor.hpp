@@ -47,6 +47,10 @@ class Supervisor {
   // Queues an event for the machine, which gets it later on the executor. Signal handlers and REST
   // handlers use this function.
   void post(ha::Event event);
+  // Ends run() with the status 0, and leaves the server, its guard and the keys in the store to the
+  // next agent. errc::unavailable: this is no good moment, so call it again. errc::conflict: waiting
+  // does not help.
+  Result<void> try_detach();
   // Queues a request for the machine and waits for the reply. Each request gets exactly one reply.
   // The wait can be cancelled.
   Async<ha::Reply> serve(ha::OperatorRequest request);

@@ -23,6 +23,7 @@
 #include "base/files.hpp"
 #include "base/script_hint.hpp"
 #include "base/start_program.hpp"
+#include "os/account.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
 #include "os/host_programs.hpp"
@@ -105,7 +106,7 @@ std::vector<std::string> environment_of(const Command& command) {
     if (command.has_password && name == "PGPASSWORD") return;
     out.emplace_back(variable);
   };
-  for (char** entry = environ; entry != nullptr && *entry != nullptr; ++entry) inherit(*entry);
+  for (const auto& variable : inheritable_variables()) inherit(variable);
   for (const auto& variable : hidden_variables()) inherit(variable);
   for (const auto& [name, value] : command.environment) out.push_back(name + "=" + value);
   return out;

@@ -21,6 +21,7 @@
 #include <set>
 
 #include "base/probe.hpp"
+#include "os/account.hpp"
 #include "os/forks.hpp"
 #include "runtime/with_deadline.hpp"
 
@@ -29,6 +30,27 @@ namespace asio = boost::asio;
 using Descriptor = asio::posix::stream_descriptor;
 
 namespace {
+
+// libpq looks for its files in HOME, which is root's, and fails if it can't enter that directory.
+Result<void> use_files_of(const Account& account, ConnectParams& params) {
+  const auto lacks = [&](const char* keyword, const char* variable) {
+    return params.find(keyword) == nullptr && std::getenv(variable) == nullptr;
+  };
+  const auto set_default = [&](const char* keyword, const char* variable, const char* file) {
+    if (lacks(keyword, variable)) params.set(keyword, account.home + file);
+  };
+  if (const auto* key = params.find("sslkey"); key != nullptr && key->find(':') != key->npos)
+    return Error(errc::denied,
+                 "`sslkey` names an OpenSSL engine, whose code would run in a process of root; "
+                 "give the key as a file");
+
+  set_default("passfile", "PGPASSFILE", "/.pgpass");
+  set_default("sslcert", "PGSSLCERT", "/.postgresql/postgresql.crt");
+  set_default("sslkey", "PGSSLKEY", "/.postgresql/postgresql.key");
+  set_default("sslrootcert", "PGSSLROOTCERT", "/.postgresql/root.crt");
+  if (lacks("sslcrldir", "PGSSLCRLDIR")) set_default("sslcrl", "PGSSLCRL", "/.postgresql/root.crl");
+  return {};
+}
 
 struct Finish {
   void operator()(PGconn* connection) const noexcept { PQfinish(connection); }
@@ -364,6 +386,10 @@ Async<std::unique_ptr<Connection>> Connection::open(Clock& clock,
     if (opened.has_value() || sqlstate_in(opened.error().detail()) != "28000") co_return opened;
   }
   const auto where = wanted.where();
+  if (const auto* account = assumed_account()) {
+    const auto used = use_files_of(*account, wanted);
+    if (used.has_error()) co_return used.error().in("connect to PostgreSQL at " + where);
+  }
   auto resolved = co_await with_addresses(clock, std::move(wanted), deadline);
   if (resolved.has_error()) co_return resolved.error().in("connect to PostgreSQL at " + where);
   const ConnectParams params = std::move(*resolved);
