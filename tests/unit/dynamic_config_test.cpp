@@ -263,7 +263,9 @@ TEST_CASE("dynamic configuration: silence_timeout") {
   CHECK(milliseconds(R"("5ms")") == 300);
   CHECK(advice(with(R"("5ms")")).ends_with("300ms is used"));
   CHECK(advice(with("500")).ends_with("Set it with a unit, such as 500ms"));
-  CHECK(advice(parsed(R"({"silence_timeout":1})")).starts_with("has no effect"));
+  CHECK(advice(parsed(R"({"silence_timeout":1,"synchronous_mode":false})"))
+            .starts_with("has no effect"));
+  CHECK(validate_dynamic_config(parsed(R"({"silence_timeout":1})")).empty());
   CHECK(validate_dynamic_config(with(R"("soon")")).size() == 1);
 }
 
