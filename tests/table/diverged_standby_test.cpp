@@ -295,6 +295,7 @@ TEST_CASE(
        [&](Case& c) {
          unmatched(c);
          followed(c, 1000);
+         c.node().observed_at = t0;
          c.cluster().members[1].role = "promoted";
          auto& leader = c.answered("n2", 0);
          leader.in_recovery = false;
