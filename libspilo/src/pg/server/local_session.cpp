@@ -63,7 +63,7 @@ ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_ti
 Async<std::unique_ptr<Connection>> LocalSession::take(TimePoint deadline) {
   const auto limit = std::min(deadline, back_by_);
   while (!idle_ && clock_.now() < std::min(limit, back_by_))
-    if (!co_await sleep_until(clock_, clock_.now() + 500us)) break;
+    if (!co_await sleep_until(clock_, clock_.now() + 500us)) co_return Error(errc::cancelled);
 
   const auto file = postmaster_.live();
   if (!file) co_return Error(errc::unavailable, "PostgreSQL is not running");
