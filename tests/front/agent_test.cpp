@@ -485,6 +485,7 @@ TEST_CASE_FIXTURE(Members, "agent: mistakes get an error") {
   const auto unlinked =
       file("n1", 60, "kubernetes: {labels: {a: b}, kubeconfig: " + dir / "empty" + "}");
   CHECK(fails(must(Agent::open(unlinked)).start(generous), Code::unsupported, "spilo::kubernetes"));
+  CHECK(fails(must(Agent::open(unlinked)).start(generous), Code::unsupported, Reason::unsupported));
 
   ::setenv("PGHOSTADDR", "127.0.0.1", 1);
   CHECK(fails(must(Agent::open(file("n1"))).start(generous), Code::invalid_argument, "PGHOSTADDR"));

@@ -91,7 +91,8 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
     try {
       loaded = source.load();
     } catch (const std::exception& error) {
-      co_return Error(errc::unavailable, front::no_resources(error).message);
+      co_return Error(errc::unavailable, front::no_resources(error).message)
+          .because(Reason::no_resources);
     }
     co_return Result<void>();
   }
@@ -120,7 +121,7 @@ struct Agent::Impl : std::enable_shared_from_this<Impl> {
     node.emplace(worker.executor(), worker.clock(), with_tags(*loaded.config), listening);
     node->use_store([this](auto executor, Clock& clock, const StoreRequest& request) {
       auto opened = open_store(std::move(executor), clock, request);
-      if (opened.has_error()) reason.code = front::failure_of(opened.error()).code;
+      if (opened.has_error()) reason = front::failure_of(opened.error());
       return opened;
     });
     node->on_ready([this] { shown.change([](State& state) { state.phase = Phase::ready; }); });
