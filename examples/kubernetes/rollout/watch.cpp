@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/steady_timer.hpp>
 #include <list>
-#include <thread>
 #include <utility>
 
 #include "rollout/api.hpp"
@@ -115,10 +115,11 @@ class RouterWatch {
 }  // namespace
 
 void watch_routers(const std::string& cluster, const std::string& machine) {
+  boost::asio::io_context io;
   for (RouterWatch watch(cluster, machine);;) {
-    const auto next = std::chrono::steady_clock::now() + probe_interval;
+    boost::asio::steady_timer next(io, probe_interval);
     watch.step();
-    std::this_thread::sleep_until(next);
+    next.wait();
   }
 }
 

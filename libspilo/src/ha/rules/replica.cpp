@@ -44,7 +44,7 @@ bool may_exceed_history(const Situation& s) {
   return node.timeline < s.cluster->term.timeline;
 }
 
-// Whether the leader's agent has answered that its server is a primary on the timeline of this term.
+// Whether the leader's agent has answered that its server is a primary on this term's timeline.
 bool has_told_promotion(const Situation& s) {
   const auto answer = s.f.peers.find(s.cluster->leader->holder);
   return answer != s.f.peers.end() && runs_as_primary(answer->second) &&
