@@ -104,10 +104,11 @@ finish() {
 
 # The machine keeps running, but no packet reaches or leaves it.
 lose_machine() {
-  local began
+  local began healthy
   has_left() { ! served_routers | grep -x "$1"; }
   watches() { routers -o name | xargs -n 1 kubectl -n "$namespace" logs | grep "machine $1$"; }
   await 120 watches "$1"
+  healthy=$(routers --field-selector "spec.nodeName!=$1" -o name)
   began=$(date +%s.%N)
   ip link set "v${1#n}" nomaster
   await 120 has_left "$1"
@@ -117,6 +118,8 @@ lose_machine() {
   writes
   await 60 k exec shared -- bash -ec 'for _ in {1..10}; do psql -Xc "" "$DATABASE_URL"; done'
   ip link set "v${1#n}" master cluster
+  settle
+  k get "$healthy" >/dev/null || die "the router that was cut off has evicted the healthy one"
 }
 
 silent_leader() {

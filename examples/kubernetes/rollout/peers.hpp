@@ -21,8 +21,8 @@ std::vector<Peer> peers_in(const json::Value& pod_list);
 
 class Silences {
  public:
-  // So many probes in a row must fail.
-  static constexpr int limit = 8;
+  // So many probes in a row must fail. The watcher then checks its own network, and probes again.
+  static constexpr int limit = 3;
 
   // Counts one round of probes, and forgets all other Pods.
   void count(const std::vector<Peer>& probed, const Addresses& answered);

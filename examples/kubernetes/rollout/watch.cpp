@@ -16,6 +16,7 @@ namespace rollout {
 namespace {
 
 constexpr std::chrono::milliseconds probe_interval{250};
+constexpr int confirming_probes = 5;  // these outlast the second between two ARP requests
 constexpr std::chrono::seconds between_lists{5};
 constexpr std::chrono::seconds between_evictions{1};
 // The lost machine may have had an API server, too.
@@ -40,6 +41,15 @@ Addresses answering(const Addresses& addresses, std::uint16_t port) {
   io.run_for(probe_interval);
   io.poll();  // this process may have stalled
   return out;
+}
+
+bool stays_silent(const Peer& router) {
+  for (int round = 0; round < confirming_probes; ++round) {
+    const auto next = std::chrono::steady_clock::now() + probe_interval;
+    if (!answering({router.address}, router_status_port).empty()) return false;
+    std::this_thread::sleep_until(next);
+  }
+  return true;
 }
 
 class RouterWatch {
@@ -93,6 +103,8 @@ class RouterWatch {
     const auto others = witnesses(list("spilo"), machine_, router);
     if (!others.empty() && answering(others, agent_port).empty())
       return say(silent + ", but so are the other machines; this machine may be cut off");
+    // This machine may have been cut off until now, so the earlier probes prove nothing.
+    if (!stays_silent(router)) return;
 
     say(silent + (api_.evict(router.name, router.uid)
                       ? "; evicted it, so that it leaves the Service"
