@@ -102,6 +102,11 @@ for values in router.enabled=false "$rules" passwordSecret=own env.STANDBY_HOST=
   same "a router with $values" "$(has_router "$values")" no
 done
 
+say "the routers avoid each other on machines without zones, too"
+routers=$("$helm" template db "$chart" --show-only templates/router.yaml)
+jq -es '(.[1].podAntiAffinity[][0].podAffinityTerm | select(.topologyKey == "kubernetes.io/hostname").labelSelector.matchLabels) == .[0].labels' \
+  <(sed -nE 's/^ {4,6}(metadata|affinity): //p' <<<"$routers") >/dev/null || die "$routers"
+
 say "each URI has timeouts, and leads where its role can log in"
 uri_is() { # uri_is VALUES KEY PATTERN
   local uri

@@ -75,8 +75,13 @@ kind: PodDisruptionBudget
 metadata: {{ $metadata }}
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow # without a primary no router is ready, and the budget would block each drain
   selector: {{ toJson $selector }}
 ---
+{{- /* The scheduler ignores both spread constraints if the machines have no zone, so the routers of one version also avoid each other. */}}
+{{- $version := dict "libspilo/router-version" (print (.image | default $.Values.image) $configuration | sha256sum | trunc 10) }}
+{{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (merge dict $version $selector.matchLabels)) }}
+{{- $rules := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $apart)) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata: {{ $metadata }}
@@ -85,12 +90,12 @@ spec:
   selector: {{ toJson $selector }}
   strategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
   template:
-    metadata: {{ include "spilo.podMetadata" (list $ "router" (dict "checksum/configuration" (sha256sum $configuration))) }}
+    metadata: {{ include "spilo.podMetadata" (list $ "router" (dict "checksum/configuration" (sha256sum $configuration))) | fromJson | merge (dict "labels" (deepCopy $version)) | toJson }}
     spec:
       serviceAccountName: {{ $name }}-router
       {{- include "spilo.pod" $ | nindent 6 }}
       terminationGracePeriodSeconds: {{ add $settings.shutdown_timeout 15 }}
-      affinity: {{ .affinity | default (include "spilo.helperAffinity" $ | fromJson) | toJson }}
+      affinity: {{ .affinity | default (set (include "spilo.helperAffinity" $ | fromJson) "podAntiAffinity" $rules) | toJson }}
       topologySpreadConstraints:
         {{- /* If the old Pods counted in an upgrade, both new ones could land on the one machine without an old router. */}}
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
