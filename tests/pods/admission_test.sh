@@ -83,6 +83,16 @@ done
 say "a router that the user has not asked for does not bypass new rules of pg_hba"
 helm_refuses "router.settings.access" upgrade db "$chart" --set 'settings.postgresql.pg_hba={hostssl all app 10.1.0.0/16 md5}'
 
+say "an upgrade adds no options to a URI of chart 0.5 whose server would refuse them"
+k create secret generic pooled-role-shop --from-literal={router-uri,router-transaction-uri}='postgresql://old?sslmode=require'
+k label secret pooled-role-shop cluster-name=pooled
+has_timeouts() { # has_timeouts ARGUMENT…: prints the answer for each of the two keys
+  h upgrade --install pooled "$chart" --no-hooks --set roles.shop.login=true,router.pooling=true "$@" >/dev/null
+  h get hooks pooled | sed -n 's/^data: //p' | jq '.["router-uri", "router-transaction-uri"] | @base64d | contains("tcp_user_timeout")' | xargs
+}
+same "timeouts" "$(has_timeouts)" "true false"
+same "timeouts with router.image" "$(has_timeouts --set router.image=old)" "false false"
+
 say "the rollout can replace only the nodes of its own cluster"
 account=db-rollout
 same "own Pod" "$(may delete pod/db-0)" yes

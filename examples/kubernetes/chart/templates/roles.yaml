@@ -65,7 +65,9 @@
     {{- $_ := set $ports "router-transaction-uri" "6432" }}
   {{- end }}
   {{- range $key, $port := $ports }}
-    {{- $_ := set $texts $key (printf "%s%s:%s/%s?%s" $uri $router $port $path $queries.router) }}
+    {{- /* PgBouncer and older routers refuse a driver that passes the options of libpq on, so a key of chart 0.5 stays there. */}}
+    {{- $stays := and (dig "data" $key "" $old | b64dec | hasSuffix "?sslmode=require") (or (eq $port "6432") $.Values.router.image) }}
+    {{- $_ := set $texts $key (printf "%s%s:%s/%s?%s" $uri $router $port $path (empty $stays | ternary $queries.router "sslmode=require")) }}
   {{- end }}
 {{- end }}
 {{- $data := dict }}
