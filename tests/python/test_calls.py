@@ -202,8 +202,10 @@ class InterruptionTest(Case):
         client = mock.Mock()
         client.switchover.side_effect = KeyboardInterrupt
         client.flush_switchover.side_effect = spilo.ConflictError("the handover has begun")
+        # After an interrupt in exec() of a text, Python would end with SIGINT.
+        code = compile(recipe.removeprefix("python"), "README.md", "exec")
         with self.assertRaises(KeyboardInterrupt):
-            exec(recipe.removeprefix("python"), {"spilo": spilo, "client": client, "print": client})
+            exec(code, {"spilo": spilo, "client": client, "print": client})
         client.flush_switchover.assert_called_once()
 
     def test_cancel_ends_related_clients_but_no_clone(self) -> None:
