@@ -5,7 +5,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 include=$here/../../libspilo/include
 die() { echo "c_interface: $*" >&2; exit 1; }
-functions() { grep -oE '^[a-z0-9_]+ spilo_[a-z_]+\(' -h "$@" | sed 's/.* //; s/($//' | sort; }
+functions() { grep -oE '^(const )?[a-z0-9_*]+ spilo_[a-z_]+\(' -h "$@" | sed 's/.* //; s/($//' | sort; }
 symbols() { nm -D --defined-only "$1" | awk '$2 != "A" { print $3 }' | sort; }
 
 "$2" -std=c11 -Werror -fsyntax-only -I"$include" "$here/c_interface.c" || die "a prototype, a number or a struct has changed"
