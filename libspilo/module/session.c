@@ -60,7 +60,8 @@ static StringInfo verdict;  // for the next report
 static bool has_prepared_in_sql;
 static char risks, reported_risks;
 static bool listens_anew, has_unreported_commit, sends_committing;  // since the last idle report
-static XLogRecPtr own_commit, reported_position;
+static XLogRecPtr own_commit;  // invalid once it is acknowledged
+static XLogRecPtr last_commit, reported_position;
 
 void pin_session(const char* reason, const char* detail) {
   if (pinned_by != NULL) return;
@@ -295,6 +296,13 @@ static void update_risks(bool is_idle) {
   risks = own_commit != InvalidXLogRecPtr ? risks | UNCONFIRMED : risks & ~UNCONFIRMED;
 }
 
+// WAL is flushed and sent in pages. The end of a page can lie inside a record, which the next
+// primary then discards, or in the empty rest of a segment.
+static XLogRecPtr needed_position(void) {
+  const XLogRecPtr acknowledged = acknowledged_position();
+  return Max(acknowledged % XLOG_BLCKSZ != 0 ? acknowledged : reported_position, last_commit);
+}
+
 static void report_at_end_of_request(void) {
   const bool is_idle = !IsTransactionOrTransactionBlock();
   const bool looks = is_idle && session_is_dirty;
@@ -304,8 +312,7 @@ static void report_at_end_of_request(void) {
 
   if (session_is_dirty) note_end_of_request();
   update_risks(is_idle);
-  const XLogRecPtr position =
-      risks & UNMARKED ? InvalidXLogRecPtr : Max(acknowledged_position(), own_commit);
+  const XLogRecPtr position = risks & UNMARKED ? InvalidXLogRecPtr : needed_position();
   const bool with_position = looks || (risks & UNMARKED ? is_idle : position != reported_position);
   if (!with_position && risks == reported_risks && !statements_have_changed()) return;
 
@@ -402,6 +409,9 @@ static void restore_if_asked(void) {
 
 bool session_admits(char type, const char* body, size_t length) {
   if (session_reports == 0 || IsParallelWorker()) return true;
+  // PostgreSQL has given up the wait of a commit. It still queues the CommandComplete, and relies
+  // on never sending it. But the last word sends all that is queued.
+  if (whereToSendOutput != DestRemote) return false;
   if (type == '1') {
     note_parse();
     if (may_restore) restore_if_asked();
@@ -439,6 +449,7 @@ void note_catalog_change(void) {
 
 void note_commit(XLogRecPtr end) {
   own_commit = Max(own_commit, end);
+  last_commit = Max(last_commit, end);
   has_unreported_commit |= session_is_dirty;
 }
 

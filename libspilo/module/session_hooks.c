@@ -50,7 +50,9 @@ static void process_utility(UTILITY_PARAMETERS) {
     check_utility_for_loss(plan->utilityStmt, text);
     mark_statement();
     before_utility(plan->utilityStmt);
-    if (context == PROCESS_UTILITY_TOPLEVEL && !runs_utility() && ActivePortal != NULL)
+    // The NOTIFY of a rule runs at the top level, too, but another statement sets the tag.
+    if (context == PROCESS_UTILITY_TOPLEVEL && plan->canSetTag && !runs_utility() &&
+        ActivePortal != NULL)
       kind = mark_utility(plan, text);
   }
   (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);

@@ -1,12 +1,15 @@
 #!/usr/bin/python3
 """outcomes.py PORT: compares the module's markers with the answers that the requests really got."""
+import os
+import signal
 import struct
+import time
 
 from reporting_session import COMMITTING, POSITION, RISKS, SERVER, SETTINGS, VERDICT
 from reporting_session import Session, prepared, restore_request
 
 # isort: split
-from protocol_client import SYNC, execute, parse, query
+from protocol_client import FLUSH, SYNC, Closed, execute, parse, query
 from session_states import Request, expect
 
 UNSETTLED, UNCONFIRMED, UNMARKED, HAS_EFFECTS = 1, 2, 4, 8
@@ -43,7 +46,7 @@ def verdict_on(session: Session, request: Request) -> str:
 
 
 def markers_tell_the_outcome() -> None:
-    session = Session()
+    session = prepared(["CREATE TABLE ruled (n int)"])
     insert = "INSERT INTO marks VALUES (1)"
     cases: list[tuple[Request, str]] = [
         ("CREATE TABLE marks (n int)", "f"),
@@ -74,6 +77,8 @@ def markers_tell_the_outcome() -> None:
         (run("BEGIN", insert, "COMMIT", insert), "f"),
         (run("BEGIN", insert, "COMMIT", "SELECT 1 / 0"), "e"),
         ("NOTIFY news", "f"),
+        ("CREATE RULE tells AS ON INSERT TO ruled DO ALSO NOTIFY news", "f"),
+        ("INSERT INTO ruled VALUES (1), (2)", "f"),
         ("SELECT pg_notify('news', '')", "f"),
         (f"BEGIN; {insert}; PREPARE TRANSACTION 'a'", "f"),
         (f"BEGIN; {insert}; PREPARE TRANSACTION 'a'", "none"),
@@ -140,16 +145,55 @@ def risks_are_reported() -> None:
 
 def lost_transactions_never_commit() -> None:
     begin = run("BEGIN /* spilo: lost */")
-    for steps, answers in (
+    cases: list[tuple[list[Request], list[str]]] = [
         (["SELECT 1", "COMMIT"], ["40001", "40001"]),
         ([run("COMMIT")], ["40001"]),
         (["TABLE made_there", "ROLLBACK TO s", "ROLLBACK"], ["40001", "40001", ""]),
         (["DEALLOCATE ALL", "PREPARE TRANSACTION 'c'"], ["", "40001"]),
         (["ROLLBACK; SELECT 1"], ["1"]),
-    ):
+    ]
+    for steps, answers in cases:
         session = prepared([begin])
         expect([session.ask(step) for step in steps], answers, steps)
         expect(session.ask("SELECT 2"), "2", steps)
+
+
+def positions_are_ends_of_records() -> None:
+    """The next primary discards a record of which it has only the first pages."""
+    session = prepared(["INSERT INTO marks VALUES (1)"])
+    before = struct.unpack("!iiq", session.parts[POSITION, 0])[2]
+    session.ask("SELECT pg_switch_wal()")
+    after = struct.unpack("!iiq", session.parts[POSITION, 0])[2]
+    expect((after >= before > 0, after % (16 << 20) != 0), (True, True), (before, after))
+
+
+def unconfirmed_commits_get_no_tag() -> None:
+    """This check stops the server."""
+    internal = {"spilo.internal": "on"}
+    admin = Session(**internal)
+
+    def wait_for(question: str) -> None:
+        deadline = time.monotonic() + 100
+        while admin.ask(question) != "t":
+            expect(time.monotonic() < deadline, True, question)
+
+    admin.ask("ALTER SYSTEM SET synchronous_standby_names = 'absent'")
+    admin.ask("SELECT pg_reload_conf()")
+    wait_for("SELECT current_setting('synchronous_standby_names') = 'absent'")
+    session = Session(**internal)  # by now, the postmaster has signalled each process
+    admin.ask("CHECKPOINT")  # the checkpointer makes the setting apply to commits
+    session.ask("BEGIN; INSERT INTO marks VALUES (1)")
+    session.send(run("COMMIT") + FLUSH)
+    wait_for("SELECT 'SyncRep' IN (SELECT wait_event FROM pg_stat_activity)")
+    postmaster = admin.ask("SELECT split_part(pg_read_file('postmaster.pid'), E'\\n', 1)")
+    os.kill(int(postmaster), signal.SIGINT)
+
+    kinds = ""
+    try:
+        while True:
+            kinds += session.receive()[0]
+    except Closed:
+        expect(("C" in kinds, "!" in kinds), (False, True), kinds)
 
 
 for check in (
@@ -157,6 +201,8 @@ for check in (
     settings_are_reported_before_their_commit,
     risks_are_reported,
     lost_transactions_never_commit,
+    positions_are_ends_of_records,
+    unconfirmed_commits_get_no_tag,
 ):
     check()
     print("ok:", check.__name__.replace("_", " "))
