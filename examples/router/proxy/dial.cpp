@@ -62,18 +62,21 @@ bool Dial::awaits_room(const Refusal& refusal) {
   // These two functions of PostgreSQL check the limits of a role and of a database.
   const auto routine =
       ServerError(refusal.original.substr(refusal.original.empty() ? 0 : 5)).routine;
-  const bool is_own_limit = routine == "InitializeSessionUserId" || routine == "CheckMyDatabase";
-  if (is_own_limit && purpose_ != For::waking) return false;
+  const auto limit = routine == "InitializeSessionUserId" ? Limit::role
+                     : routine == "CheckMyDatabase"       ? Limit::database
+                                                          : Limit::server;
+  has_met_own_limit = limit != Limit::server;
+  if (has_met_own_limit && purpose_ != For::waking) return false;
 
   const auto server = backend.endpoint;
-  note_full_server(hub_, server, identity_);
+  const bool has_made_room = make_room(hub_, server, limit, identity_);
   const auto full_since = hub_.rooms[server].full_since;
   const auto now = clock_now();
   if (purpose_ == For::new_session ? full_since && now >= *full_since + new_session_awaits_room
                                    : now >= began_ + session_awaits_room)
     return false;
   disconnect();
-  hub_.review_by(next_attempt_ = now + (full_since ? between_attempts : between_looks_for_turn));
+  hub_.review_by(next_attempt_ = now + (has_made_room ? between_looks_for_turn : between_attempts));
   return true;
 }
 
@@ -100,7 +103,7 @@ bool Dial::connect() {
   const auto& servers = hub_.plan.route(service_).servers;
   const auto turn = reads(service_) ? hub_.read_turn++ % servers.size() : 0;
   backend.endpoint = *std::next(servers.begin(), static_cast<long>(turn));
-  if (purpose_ == For::waking) take_connection(hub_, backend.endpoint);
+  if (purpose_ == For::waking && !has_met_own_limit) take_connection(hub_, backend.endpoint);
   if (purpose_ == For::new_session) {
     auto& room = hub_.rooms[backend.endpoint];
     if (room.dials.taken() >=

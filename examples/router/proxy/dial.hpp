@@ -32,6 +32,7 @@ class Dial {
 
   Backend backend;
   std::optional<ServerLogin> login;
+  bool has_met_own_limit = false;  // the CONNECTION LIMIT of its role or database
 
  private:
   bool connect();

@@ -123,6 +123,8 @@ bool Relay::is_restored(Restoring& restoring) try {
     restoring.talk = Conversation();
     restoring.answer_due.reset();
     restoring.notifications.clear();
+    // Sessions of other roles need not wait for this one.
+    if (restoring.dial.has_met_own_limit) restoring.turn.reset();
     return false;
   }
 

@@ -9,11 +9,16 @@ namespace {
 
 constexpr Duration shortage_lasts = std::chrono::seconds(10);
 
-bool put_one_to_sleep(Hub& hub, const Endpoint& server, const Identity* like = nullptr) {
+// Takes only a session that counts against the same limit as `like`.
+bool put_one_to_sleep(Hub& hub,
+                      const Endpoint& server,
+                      Limit limit = Limit::server,
+                      const Identity* like = nullptr) {
   const auto found = std::ranges::find_if(hub.awake, [&](const Relay* relay) {
     const auto& its = relay->identity();
     return relay->backend().endpoint == server && relay->can_sleep() &&
-           (like == nullptr || (its.user == like->user && its.database == like->database));
+           (limit != Limit::role || its.user == like->user) &&
+           (limit != Limit::database || its.database == like->database);
   });
   if (found == hub.awake.end()) return false;
   (*found)->fall_asleep();
@@ -37,11 +42,14 @@ void take_connection(Hub& hub, const Endpoint& server) {
   if (left > hub.plan.server(server).reserve || !put_one_to_sleep(hub, server)) --left;
 }
 
-void note_full_server(Hub& hub, const Endpoint& server, const Identity& identity) {
+bool make_room(Hub& hub, const Endpoint& server, Limit limit, const Identity& identity) {
+  const bool has_made_room = put_one_to_sleep(hub, server, limit, &identity);
+  if (limit != Limit::server) return has_made_room;
+
   auto& room = hub.rooms[server];
   room.short_until = clock_now() + shortage_lasts;
-  if (put_one_to_sleep(hub, server, &identity) || put_one_to_sleep(hub, server)) return;
-  if (!room.full_since) room.full_since = clock_now();
+  if (!has_made_room && !room.full_since) room.full_since = clock_now();
+  return has_made_room;
 }
 
 }  // namespace router::proxy

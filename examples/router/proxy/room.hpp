@@ -11,8 +11,9 @@ namespace router::proxy {
 long note_free_connections(Hub& hub, const Endpoint& server, long left);
 // A session is about to take a connection without a count.
 void take_connection(Hub& hub, const Endpoint& server);
-// The server has refused this login with 53300. A session of the same role and database makes room
-// first, because these have limits of their own.
-void note_full_server(Hub& hub, const Endpoint& server, const Identity& identity);
+
+enum class Limit { server, role, database };
+// The server has refused this login with 53300. Returns true if a session has made room.
+bool make_room(Hub& hub, const Endpoint& server, Limit limit, const Identity& identity);
 
 }  // namespace router::proxy

@@ -1,5 +1,7 @@
 #include "proxy/verdict.hpp"
 
+#include <utility>
+
 #include "proxy/hints.hpp"
 
 namespace router::proxy {
