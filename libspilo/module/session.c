@@ -59,7 +59,8 @@ static char restore_outcome;
 static StringInfo verdict;  // for the next report
 static bool has_prepared_in_sql;
 static char risks, reported_risks;
-static bool listens_anew, has_unreported_commit, sends_committing;  // since the last idle report
+static bool listens_anew, has_unreported_commit, sends_committing,
+    has_set;                   // since the last idle report
 static XLogRecPtr own_commit;  // invalid once it is acknowledged
 static XLogRecPtr last_commit, reported_position;
 
@@ -269,8 +270,8 @@ void report_committing_state(void) {
     unsettle_session();
   begin_report(&report);
   initStringInfo(&value);
-  // The report of an earlier commit in this request must not stand.
-  if (sends_committing || settings_may_have_changed(false)) {
+  // The report of an earlier commit in this request must not stand. A SET LOCAL can hide a SET.
+  if (sends_committing || has_set || settings_may_have_changed(false)) {
     if (describe_settings(&value, !has_unreported_commit) != NULL)
       unsettle_session();
     else if ((sends_committing |= is_new(PART_SETTINGS, &value)))
@@ -288,7 +289,7 @@ static void update_risks(bool is_idle) {
   if (is_idle) {
     const bool is_unmarked = session_reports == REPORTS_FOR_READS || RecoveryInProgress();
     risks = (is_unmarked ? UNMARKED : 0) | (risks & HAS_EFFECTS);
-    listens_anew = has_unreported_commit = sends_committing = false;
+    listens_anew = has_unreported_commit = sends_committing = has_set = false;
   }
   if (has_unreported_commit) risks |= UNSETTLED;
   if (own_commit != InvalidXLogRecPtr && own_commit <= acknowledged_position())
@@ -437,10 +438,15 @@ bool session_admits(char type, const char* body, size_t length) {
 
 void note_utility(const Node* statement) {
   session_is_dirty = true;
+  if (IsA(statement, VariableSetStmt)) note_setting();
   if (IsA(statement, ListenStmt)) has_listened = listens_anew = true;
   if (IsA(statement, DeallocateStmt) || IsA(statement, PrepareStmt)) has_prepared_in_sql = true;
   if (IsA(statement, DeclareCursorStmt))
     has_held_cursor |= (((const DeclareCursorStmt*)statement)->options & CURSOR_OPT_HOLD) != 0;
+}
+
+void note_setting(void) {
+  has_set = true;
 }
 
 void note_catalog_change(void) {

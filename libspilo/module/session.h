@@ -60,6 +60,7 @@ extern void unsettle_session(void);
 extern void announce_effects(bool marker_can_be_lost);
 extern void report_committing_state(void);
 extern void note_utility(const Node* statement);
+extern void note_setting(void);
 extern void note_catalog_change(void);
 // `end` is invalid if the transaction has written no WAL.
 extern void note_commit(XLogRecPtr end);

@@ -15,14 +15,23 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
-enum { HARMLESS, CHANGES_STATE, TAKES_LOCK, SETS_SEED, BINDS_TO_SERVER, NOTIFIES, ACTS_OUTSIDE };
+enum {
+  HARMLESS,
+  CHANGES_STATE,
+  SETS,
+  TAKES_LOCK,
+  SETS_SEED,
+  BINDS_TO_SERVER,
+  NOTIFIES,
+  ACTS_OUTSIDE
+};
 
 // The beginnings of names in C.
 static const struct {
   const char* prefix;
   char effect;
 } notable_builtins[] = {
-    {"set_config_by_name", CHANGES_STATE},
+    {"set_config_by_name", SETS},
     {"pg_advisory_lock", TAKES_LOCK},
     {"pg_advisory_unlock", CHANGES_STATE},
     {"pg_try_advisory_lock", TAKES_LOCK},
@@ -146,6 +155,7 @@ void note_function(Oid function) {
   const char effect = function < FirstNormalObjectId ? effects[function] : CHANGES_STATE;
   if (effect == HARMLESS) return;
   session_is_dirty = true;
+  if (effect == SETS) note_setting();
   if (effect == TAKES_LOCK) unsettle_session();
   if (effect == NOTIFIES) note_notify();
   if (effect == ACTS_OUTSIDE || effect == BINDS_TO_SERVER) mark_outside_action();

@@ -119,6 +119,7 @@ def settings_are_reported_before_their_commit() -> None:
         "SET LOCAL a.rest = 'local'",
         "SET a.b = 'newer'; SET LOCAL a.b = 'local'; SET LOCAL work_mem = '6MB'",
         "RESET a.b; SET LOCAL jit = on; SET LOCAL a.kept = 'y'; SET LOCAL ROLE postgres",
+        "SET jit = on; SET LOCAL jit = off",
         "SET ROLE postgres",
     ):
         expect(session.ask(f"BEGIN; {changes}; INSERT INTO marks VALUES (1); COMMIT"), "")

@@ -171,6 +171,9 @@ Settlement settle(Conversation& conversation,
 
     const auto journal = conversation.journal();
     const auto& shown = conversation.shown();
+    // After a BEGIN that the journal lacks, the client's next statements must not commit alone.
+    end_if(!is_marked && !journal && !shown.result && conversation.status() == 'I',
+           Reason::too_large);
     const bool has_later_marker = next + (is_marked ? 1 : 0) < count;
     const auto outcome = result.outcomes.emplace_back(outcome_of({
         .has_evidence = evidence.has_value(),
