@@ -21,6 +21,8 @@ if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
     set_tests_properties(appliance_${part} PROPERTIES LABELS slow TIMEOUT 900 COST 200 SKIP_RETURN_CODE 77
       FIXTURES_REQUIRED "appliance;appliance_built")
   endforeach()
+  # Its containers have a high CPU weight, and would starve a cluster of Kubernetes.
+  set_tests_properties(appliance_readme PROPERTIES RESOURCE_LOCK containers)
   set_tests_properties(appliance_build PROPERTIES FIXTURES_REQUIRED appliance FIXTURES_SETUP appliance_built)
   spilo_long(appliance_demo appliance_update appliance_major_upgrade appliance_volumes)
   set_tests_properties(appliance_major_upgrade PROPERTIES RESOURCE_LOCK micromamba)

@@ -11,5 +11,6 @@ if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
   list(TRANSFORM long PREPEND pods_)
   # The nodes have cgroups of their own, so `nice` does not protect them from other tests, and a starved leader loses its lease.
   set_tests_properties(pods_story ${long} PROPERTIES FIXTURES_REQUIRED appliance RESOURCE_LOCK computing TIMEOUT 1800 COST 200)
+  set_property(TEST pods_story APPEND PROPERTY RESOURCE_LOCK containers)
   spilo_long(${long})
 endif()

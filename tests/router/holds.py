@@ -66,9 +66,9 @@ def slow_restores() -> None:
         sessions = list(pool.map(slow, ["LISTEN news"] * 9 + ["SELECT 1"] * 17))
         blocker = prepared(["BEGIN"])
         do("start_switchover")
-        # Together they exceed max_connections.
-        logins = [pool.submit(connect, 1 + number % 2) for number in range(80)]
         blocker.send(query("COMMIT"))
+        # Together they exceed max_connections, and they arrive while the restores take seconds.
+        logins = [pool.submit(connect, 1 + number % 2) for number in range(80)]
         do("await_switchover")
         for client in sessions:
             expect(outcome(lambda: client.ask("SELECT 1")), "1")
