@@ -342,5 +342,6 @@ TEST_CASE("a server that runs under another group than the agent is found and en
   int status = -1;
   REQUIRE(::waitpid(agent, &status, 0) == agent);
   CHECK(WEXITSTATUS(status) == 0);
-  CHECK_FALSE(server.exists());
+  // A killed process needs the CPU once more, to give up the shared memory.
+  CHECK(wait_until([&] { return !server.exists(); }, 60s));
 }

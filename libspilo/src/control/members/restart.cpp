@@ -162,7 +162,9 @@ Report restart_member(Cluster& cluster,
   if (answer->status == 409)
     return {caller.refused(),
             fmt::format("Failed: another restart is already scheduled on member {}",
-                        member.name.str())};
+                        member.name.str()),
+            {},
+            Reason::already_scheduled};
   if (!answer->ok()) return declined(caller, "restart", member, *answer);
   auto text = fmt::format("Success: restart {}on member {}",
                           answer->status == 202 ? "scheduled " : "",
