@@ -44,10 +44,11 @@ Addresses answering(const Addresses& addresses, std::uint16_t port) {
 }
 
 bool stays_silent(const Peer& router) {
+  boost::asio::io_context io{1};
   for (int round = 0; round < confirming_probes; ++round) {
-    const auto next = std::chrono::steady_clock::now() + probe_interval;
+    boost::asio::steady_timer next(io, probe_interval);
     if (!answering({router.address}, router_status_port).empty()) return false;
-    std::this_thread::sleep_until(next);
+    next.wait();
   }
   return true;
 }
