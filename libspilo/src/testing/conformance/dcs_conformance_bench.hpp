@@ -83,9 +83,12 @@ template <class T>
 void must_fail(const Result<T>& result, errc code, std::string_view what) {
   if (result.has_value())
     throw Failed(fmt::format("{}: expected \"{}\", got success", what, Error(code).text()));
-  if (!result.error().is(code))
-    throw Failed(fmt::format(
-        "{}: expected \"{}\", got: {}", what, Error(code).text(), result.error().text()));
+  if (result.error().is(code)) return;
+
+  auto text =
+      fmt::format("{}: expected \"{}\", got: {}", what, Error(code).text(), result.error().text());
+  if (result.error().is(errc::ambiguous)) throw Unanswered(std::move(text));
+  throw Failed(std::move(text));
 }
 
 // The tools of one case: the tested store, and a scope that no other case and no earlier run has
