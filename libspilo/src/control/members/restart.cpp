@@ -160,11 +160,11 @@ Report restart_member(Cluster& cluster,
   const auto& answer = *outcome;
   if (answer.has_error()) return unanswered("restart", member, answer.error());
   if (answer->status == 409)
-    return {caller.refused(),
-            fmt::format("Failed: another restart is already scheduled on member {}",
-                        member.name.str()),
-            {},
-            Reason::already_scheduled};
+    return {
+        caller.refused(),
+        fmt::format("Failed: another restart is already scheduled on member {}", member.name.str()),
+        {},
+        Reason::already_scheduled};
   if (!answer->ok()) return declined(caller, "restart", member, *answer);
   auto text = fmt::format("Success: restart {}on member {}",
                           answer->status == 202 ? "scheduled " : "",
