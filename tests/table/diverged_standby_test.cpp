@@ -294,7 +294,7 @@ TEST_CASE(
       {"a synchronous standby compares histories with a primary whose member key is outdated",
        [&](Case& c) {
          unmatched(c);
-         followed(c, 1000);
+         followed(c, 900);
          c.node().observed_at = t0;
          c.cluster().members[1].role = "promoted";
          auto& leader = c.answered("n2", 0);
