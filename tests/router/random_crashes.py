@@ -120,10 +120,12 @@ class Worker(threading.Thread):
         self.counts: Counter[str] = Counter()
         self.problems: list[str] = []
         self.tenant = 0
+        self.last_order: Order = ()
         self.start()
 
     def order(self, *words: object) -> tuple[str, str]:
         assert self.process.stdin and self.process.stdout
+        self.last_order = words
         print(*words, sep="\t", file=self.process.stdin, flush=True)
         code, _, text = self.process.stdout.readline().rstrip("\n").partition(" ")
         return code, text
@@ -183,8 +185,8 @@ class Worker(threading.Thread):
 
 
 def await_progress(workers: list[Worker]) -> None:
-    marks = [worker.counts["success"] + 2 for worker in workers]
-    soon(lambda: [it.owner for it, n in zip(workers, marks) if it.counts["success"] < n], [])
+    marks = [(worker, worker.counts["success"] + 2) for worker in workers]
+    soon(lambda: [(it.owner, it.last_order) for it, n in marks if it.counts["success"] < n], [])
 
 
 def effects_since(observer: Client, first: int) -> dict[int, Effects]:

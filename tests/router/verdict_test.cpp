@@ -208,6 +208,24 @@ TEST_CASE("verdict: a success is in the database once, and a 40001 is not") {
   CHECK(seen.size() == 6);
 }
 
+TEST_CASE("verdict: a batch without its Sync keeps the answers that come with a last word") {
+  Conversation conversation;
+  const auto send = [&](std::string request) {
+    Framer framer;
+    consume(framer, request, buffer_size, [&](const Piece& piece) {
+      conversation.from_client(piece);
+      return true;
+    });
+  };
+  send(message('B', std::string(8, '\0')) + message('E', std::string(5, '\0')));
+  const auto answers = message('2') + message('C', zero_ended("INSERT 0 1"));
+  const auto last = answers + message(last_word_message, "c");
+  CHECK(due_answers(conversation, Framer(), answers) == answers.size());
+  CHECK(due_answers(conversation, Framer(), last) == 0);
+  send(message('H'));
+  CHECK(due_answers(conversation, Framer(), last) == last.size());
+}
+
 TEST_CASE("verdict: only a request that is known to be harmless runs again") {
   const Facts harmless{.has_evidence = true, .can_be_sent_again = true, .is_suspect = false};
   const auto with = [&](auto Facts::*fact, auto value) {

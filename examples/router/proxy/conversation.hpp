@@ -44,7 +44,8 @@ class Conversation {
   // The statement's name, if the next answer is to a Parse.
   std::optional<std::string_view> awaited_parse() const;
   // True if the client expects no answer before the next ReadyForQuery.
-  bool awaits_whole_answer() const { return batch_ends_ > 0 && flushes_ == 0; }
+  bool awaits_whole_answer() const { return !awaited_.empty() && flushes_ == 0; }
+  bool awaits_ready_for_query() const { return batch_ends_ > 0; }
 
   // True if only a Sync is missing for a safe point, and no statement has run since the last one.
   // asyncpg's prepare() leaves a session so.

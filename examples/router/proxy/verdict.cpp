@@ -238,13 +238,15 @@ std::size_t due_answers(const Conversation& conversation,
     return answers.size();
 
   std::size_t due = 0, seen = 0;
+  bool ends = false;
   for_each_message(answers, [&](const Piece& piece) {
-    if (ends_connection(piece)) return false;
+    if ((ends = ends_connection(piece))) return false;
     seen += piece.raw.size();
     if (std::string_view("D12CT~3ntIsV").find(piece.type) == std::string_view::npos) due = seen;
     return true;
   });
-  return due;
+  // Without a Sync, a Flush can still ask for the answers, unless their server has ended.
+  return ends || conversation.awaits_ready_for_query() ? due : answers.size();
 }
 
 bool ends_connection(const Piece& piece) {
