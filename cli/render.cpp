@@ -6,6 +6,7 @@
 #include <cmath>
 
 #include "cli/yaml_text.hpp"
+#include "core/code_point.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -116,13 +117,8 @@ std::optional<Format> parse_format(std::string_view name) noexcept {
 
 std::size_t display_width(std::string_view text) noexcept {
   std::size_t width = 0;
-  for (std::size_t at = 0; at < text.size();) {
-    const auto lead = static_cast<unsigned char>(text[at]);
-    const std::size_t length = lead >= 0xf0 ? 4 : lead >= 0xe0 ? 3 : lead >= 0xc0 ? 2 : 1;
-    char32_t code = length == 1 ? lead : lead & (0x7fu >> length);
-    for (std::size_t i = 1; i < length && at + i < text.size(); ++i)
-      code = (code << 6) | (static_cast<unsigned char>(text[at + i]) & 0x3f);
-    at += length;
+  while (!text.empty()) {
+    const auto code = take_code_point(text);
     const bool combining = (code >= 0x300 && code <= 0x36f) || code == 0x200d || code == 0xfe0f;
     const bool wide = (code >= 0x1100 && code <= 0x115f) || (code >= 0x2e80 && code <= 0xa4cf) ||
                       (code >= 0xac00 && code <= 0xd7a3) || (code >= 0xf900 && code <= 0xfaff) ||

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "consul_wire.hpp"
+#include "core/code_point.hpp"
 #include "spilo/core/json.hpp"
 
 namespace spilo::consul::wire {
@@ -12,27 +13,12 @@ namespace {
 
 constexpr std::size_t name_length_max = 230;
 
-// The code point at the beginning of the text, and its length in bytes. An invalid byte counts as a
-// code point of one byte.
-std::pair<char32_t, std::size_t> code_point(std::string_view text) {
-  const auto byte = [&](std::size_t at) { return static_cast<unsigned char>(text[at]); };
-  const std::size_t length = byte(0) < 0xc0 ? 1 : byte(0) < 0xe0 ? 2 : byte(0) < 0xf0 ? 3 : 4;
-  if (length == 1 || length > text.size()) return {byte(0), 1};
-  char32_t out = byte(0) & (0x7fu >> length);
-  for (std::size_t i = 1; i < length; ++i) {
-    if ((byte(i) & 0xc0) != 0x80) return {byte(0), 1};
-    out = out << 6 | (byte(i) & 0x3f);
-  }
-  return {out, length};
-}
-
 }  // namespace
 
 std::string service_name(std::string_view scope) {
   std::string out;
   while (!scope.empty() && out.size() < name_length_max) {
-    const auto [point, length] = code_point(scope);
-    scope.remove_prefix(length);
+    const auto point = take_code_point(scope);
     if (point >= 'A' && point <= 'Z') {
       out += static_cast<char>(point - 'A' + 'a');
     } else if ((point >= 'a' && point <= 'z') || (point >= '0' && point <= '9') || point == '-') {

@@ -3,6 +3,7 @@
 #include <yaml-cpp/yaml.h>
 
 #include <algorithm>
+#include <boost/locale/encoding_utf.hpp>
 #include <sstream>
 
 #include "config/yaml.hpp"
@@ -195,46 +196,23 @@ void refuse_unfinished_end(const std::string& text) {
   YAML::Parser(in).HandleNextDocument(ignored);
 }
 
-void append_utf8(std::string& out, char32_t letter) {
-  const auto byte = [&](char32_t bits) { out += static_cast<char>(bits); };
-  if (letter < 0x80) return byte(letter);
-  if (letter < 0x800) {
-    byte(0xC0 | letter >> 6);
-  } else if (letter < 0x10000) {
-    byte(0xE0 | letter >> 12);
-    byte(0x80 | (letter >> 6 & 0x3F));
-  } else {
-    byte(0xF0 | letter >> 18);
-    byte(0x80 | (letter >> 12 & 0x3F));
-    byte(0x80 | (letter >> 6 & 0x3F));
-  }
-  byte(0x80 | (letter & 0x3F));
-}
-
 // Converts UTF-16 with a byte order mark, which Windows programs write. Also converts lines that
 // end with a carriage return alone. Invalid UTF-16 is returned unchanged, and the caller reports
 // it.
 std::string as_utf8(std::string_view text) {
-  std::string out;
+  namespace conv = boost::locale::conv;
+  std::string out(text);
   const bool little = text.starts_with("\xFF\xFE");
   if ((little || text.starts_with("\xFE\xFF")) && text.size() % 2 == 0) {
-    const auto unit = [&](std::size_t at) {
-      const auto first = static_cast<unsigned char>(text[at]);
-      const auto second = static_cast<unsigned char>(text[at + 1]);
-      return static_cast<char32_t>(little ? first | second << 8 : first << 8 | second);
-    };
-    for (std::size_t at = 2; at < text.size(); at += 2) {
-      auto letter = unit(at);
-      if (letter >= 0xD800 && letter < 0xE000) {
-        const auto low = letter < 0xDC00 && at + 3 < text.size() ? unit(at + 2) : 0;
-        if (low < 0xDC00 || low >= 0xE000) return std::string(text);
-        letter = 0x10000 + ((letter - 0xD800) << 10) + (low - 0xDC00);
-        at += 2;
-      }
-      append_utf8(out, letter);
+    const auto byte = [&](std::size_t at) { return static_cast<unsigned char>(text[at]); };
+    std::u16string units;
+    for (std::size_t at = 2; at < text.size(); at += 2)
+      units += static_cast<char16_t>(byte(at + little) << 8 | byte(at + !little));
+    try {
+      out = conv::utf_to_utf<char>(units, conv::stop);
+    } catch (const conv::conversion_error&) {
+      return out;
     }
-  } else {
-    out = text;
   }
   if (out.find('\n') == out.npos) std::ranges::replace(out, '\r', '\n');
   return out;

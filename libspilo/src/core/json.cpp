@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <boost/json.hpp>
+#include <boost/locale/utf.hpp>
 #include <cmath>
 
 namespace spilo::json {
@@ -42,19 +43,13 @@ Value from_boost(const boost::json::value& in) {
 
 // Decodes one code point and advances; U+FFFD for anything that is not UTF-8.
 char32_t next_code_point(std::string_view text, std::size_t& at) {
-  const auto byte = [&](std::size_t i) { return static_cast<unsigned char>(text[i]); };
-  const unsigned char lead = byte(at++);
-  if (lead < 0x80) return lead;
-  const int more = lead >= 0xf0 && lead < 0xf5 ? 3 : lead >= 0xe0 ? 2 : lead >= 0xc2 ? 1 : 0;
-  if (more == 0 || lead >= 0xf5) return 0xfffd;
-  char32_t code = lead & (0x3fu >> more);
-  for (int i = 0; i < more; ++i) {
-    if (at >= text.size() || (byte(at) & 0xc0) != 0x80) return 0xfffd;
-    code = (code << 6) | (byte(at++) & 0x3fu);
-  }
-  const char32_t least[] = {0, 0x80, 0x800, 0x10000};
-  if (code < least[more] || code > 0x10ffff || (code >= 0xd800 && code < 0xe000)) return 0xfffd;
-  return code;
+  using Utf8 = boost::locale::utf::utf_traits<char>;
+  const auto first = text.begin() + at;
+  auto end = first;
+  const auto code = Utf8::decode(end, text.end());
+  if (end - first > 1 && !Utf8::is_trail(end[-1])) --end;  // this byte begins the next character
+  at += static_cast<std::size_t>(end - first);
+  return boost::locale::utf::is_valid_codepoint(code) ? code : 0xfffd;
 }
 
 void dump_string(std::string& out, std::string_view text) {
