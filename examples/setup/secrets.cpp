@@ -1,13 +1,12 @@
 #include "setup/secrets.hpp"
 
-#include <openssl/evp.h>
-#include <openssl/hmac.h>
 #include <openssl/sha.h>
 
 #include <algorithm>
 #include <array>
 #include <utility>
 
+#include "common/library/scram.hpp"
 #include "config/sample.hpp"
 #include "core/base64.hpp"
 
@@ -36,19 +35,6 @@ Digest sha256(std::string_view data) {
   Digest out{};
   ::SHA256(bytes_of(data), data.size(), out.data());
   return out;
-}
-
-std::string hmac(const Digest& key, std::string_view data) {
-  Digest out{};
-  if (::HMAC(::EVP_sha256(),
-             key.data(),
-             SHA256_DIGEST_LENGTH,
-             bytes_of(data),
-             data.size(),
-             out.data(),
-             nullptr) == nullptr)
-    fail("OpenSSL can't compute an HMAC");
-  return raw(out);
 }
 
 }  // namespace
@@ -101,27 +87,19 @@ void begin_rotation(Passwords& passwords) {
       passwords.former.set(key, std::exchange(passwords.*member, spilo::config::random_password()));
 }
 
-// RFC 5802 defines the keys, and RFC 5803 the format.
+// RFC 5803 defines the format.
 std::string scram_secret(const std::string& password, const std::string& salt_source) {
   constexpr int iterations = 4096;
   constexpr int salt_size = 16;
   const auto salt = raw(sha256(salt_source)).substr(0, salt_size);
-  Digest salted{};
-  if (::PKCS5_PBKDF2_HMAC(password.data(),
-                          static_cast<int>(password.size()),
-                          bytes_of(salt),
-                          salt_size,
-                          iterations,
-                          ::EVP_sha256(),
-                          SHA256_DIGEST_LENGTH,
-                          salted.data()) != 1)
-    fail("OpenSSL can't hash a password");
+  const auto keys = spilo::pg::scram_keys(password, salt, iterations);
+  if (!keys) fail("OpenSSL can't hash a password");
 
   return fmt::format("SCRAM-SHA-256${}:{}${}:{}",
                      iterations,
                      spilo::base64(salt),
-                     spilo::base64(raw(sha256(hmac(salted, "Client Key")))),
-                     spilo::base64(hmac(salted, "Server Key")));
+                     spilo::base64(raw(sha256(keys->client_key))),
+                     spilo::base64(keys->server_key));
 }
 
 std::string sha256_text(std::string_view data) {
