@@ -7,12 +7,12 @@
 
 #include <algorithm>
 #include <cctype>
-#include <fstream>
 #include <iostream>
 #include <iterator>
 
 #include "cli/render.hpp"
 #include "cli/schedule.hpp"
+#include "os/read_file.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -140,14 +140,9 @@ std::string App::ask_secret(std::string_view question) {
 
 std::string App::file_text(const std::string& name) {
   if (name == "-") return terminal_.read_all();
-  std::ifstream in(name);
-  std::string text;
-  // Read through the stream. An iterator over the stream's buffer would throw if reading fails.
-  // This happens for a directory, which can be opened but not read.
-  for (char block[4096]; in.read(block, sizeof block) || in.gcount() > 0;)
-    text.append(block, static_cast<std::size_t>(in.gcount()));
-  if (!in.eof()) throw Stop(Exit::error, fmt::format("{} can't be read", name));
-  return text;
+  auto text = read_whole_file(name);
+  if (!text) throw Stop(Exit::error, fmt::format("{} can't be read", name));
+  return std::move(*text);
 }
 
 void App::phase(const ReportedDecision& decision, WallTime start) {

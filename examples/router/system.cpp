@@ -7,10 +7,9 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <fstream>
-#include <sstream>
 #include <system_error>
 
+#include "os/read_file.hpp"
 #include "os/replace_file.hpp"
 
 namespace router {
@@ -55,12 +54,9 @@ std::string last_system_error() {
 }
 
 std::string read_text(const std::string& path) {
-  const std::ifstream file(path);
-  if (!file) fail("{} can't be read: {}", path, last_system_error());
-  std::ostringstream content;
-  content << file.rdbuf();
-  const auto text = content.str();
-  return text.substr(text.starts_with("\xEF\xBB\xBF") ? 3 : 0);
+  const auto text = spilo::read_whole_file(path);
+  if (!text) fail("{} can't be read: {}", path, text.error().message());
+  return text->substr(text->starts_with("\xEF\xBB\xBF") ? 3 : 0);
 }
 
 void overwrite_private(const std::string& path, std::string_view text) {

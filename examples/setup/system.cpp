@@ -21,6 +21,7 @@
 #include "config/yaml.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/host_programs.hpp"
+#include "os/read_file.hpp"
 #include "os/replace_file.hpp"
 
 namespace setup {
@@ -57,17 +58,10 @@ void Objections::fail_if_any(std::string_view outcome) const {
 }
 
 std::optional<std::string> read_if_present(const std::string& path) {
-  const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (file.get() < 0 && errno == ENOENT) return {};
-
-  std::string text;
-  for (std::array<char, 4096> block{}; file.get() >= 0;) {
-    const auto size = ::read(file.get(), block.data(), block.size());
-    if (size == 0) return text;
-    if (size < 0) break;
-    text.append(block.data(), static_cast<std::size_t>(size));
-  }
-  fail("can't read {}: {}", path, std::strerror(errno));
+  auto text = spilo::read_whole_file(path);
+  if (text) return std::move(*text);
+  if (text.error() == std::errc::no_such_file_or_directory) return {};
+  fail("can't read {}: {}", path, text.error().message());
 }
 
 std::string read_file(const std::string& path) {

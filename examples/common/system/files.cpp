@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <array>
 #include <cerrno>
 #include <charconv>
 #include <cstdio>
@@ -11,22 +10,15 @@
 #include <fstream>
 #include <utility>
 
+#include "os/read_file.hpp"
 #include "os/replace_file.hpp"
 
 namespace appliance {
 
 spilo::Result<std::string> read_file(const std::string& path) {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  std::string out;
-  std::array<char, 4096> block{};
-  ssize_t count = -1;
-  while (fd >= 0 && (count = ::read(fd, block.data(), block.size())) > 0)
-    out.append(block.data(), static_cast<std::size_t>(count));
-
-  const int failure = errno;
-  if (fd >= 0) ::close(fd);
-  if (count == 0) return out;
-  return spilo::Error(spilo::errc::not_found, "can't read " + path + ": " + std::strerror(failure));
+  auto text = spilo::read_whole_file(path);
+  if (text) return std::move(*text);
+  return spilo::Error(spilo::errc::not_found, "can't read " + path + ": " + text.error().message());
 }
 
 std::string read_text(const std::string& path) {

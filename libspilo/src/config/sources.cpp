@@ -5,15 +5,13 @@
 
 #include <algorithm>
 #include <array>
-#include <cerrno>
-#include <cstring>
 #include <filesystem>
-#include <fstream>
 #include <iterator>
 
 #include "config/sample.hpp"
 #include "config/yaml.hpp"
 #include "model/spelling.hpp"
+#include "os/read_file.hpp"
 
 namespace spilo::config {
 namespace {
@@ -25,22 +23,15 @@ constexpr std::array<std::string_view, 6> secret_keys = {
 constexpr std::size_t file_bytes_max = 4u << 20;
 
 Result<std::string> read_file(const std::string& path) {
-  std::error_code ignored;
-  if (fs::is_directory(path, ignored))
+  auto text = read_whole_file(path, file_bytes_max);
+  if (text) return std::move(*text);
+  if (text.error() == std::errc::is_a_directory)
     return Error(errc::invalid_argument, "it is a directory, not a file");
-  errno = 0;
-  std::ifstream file(path, std::ios::binary);
-  if (!file) return Error(errc::not_found, fmt::format("can't be read: {}", std::strerror(errno)));
-  std::string text;
-  std::array<char, 1 << 16> block{};
-  while (file.read(block.data(), block.size()) || file.gcount() > 0) {
-    text.append(block.data(), static_cast<std::size_t>(file.gcount()));
-    if (text.size() > file_bytes_max)
-      return Error(
-          errc::invalid_argument,
-          fmt::format("is larger than {} MiB: this is no configuration", file_bytes_max >> 20));
-  }
-  return text;
+  if (text.error() == std::errc::file_too_large)
+    return Error(
+        errc::invalid_argument,
+        fmt::format("is larger than {} MiB: this is no configuration", file_bytes_max >> 20));
+  return Error(errc::not_found, "can't be read: " + text.error().message());
 }
 
 bool readable_by_everybody(const std::string& path) {

@@ -7,23 +7,16 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
-#include <array>
 #include <cerrno>
 #include <cstdlib>
 #include <optional>
 
 #include "guard/end_server.hpp"
+#include "os/read_file.hpp"
 #include "other_view.hpp"
 
 namespace spilo::guard {
 namespace {
-
-std::string read_text(const std::string& path) {
-  const FileDescriptor fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  std::array<char, 8192> buffer;
-  const auto n = fd ? ::read(fd.get(), buffer.data(), buffer.size()) : -1;
-  return n > 0 ? std::string(buffer.data(), static_cast<std::size_t>(n)) : std::string();
-}
 
 // Whether a guard that was started for the path `guarded` can end this agent's server. `folder` is
 // the guard's directory in /proc. Two different paths can lead to the same directory, through a
@@ -50,11 +43,12 @@ bool guards_here(const std::string& folder,
 // another user namespace (PrivateUsers=yes in a systemd unit) or with more rights.
 std::optional<Link> look_at(int pid, const std::string& data_dir) {
   const std::string folder = fmt::format("/proc/{}/", pid);
-  if (read_text(folder + "comm") != "spilo-guard\n") return std::nullopt;
-  const std::string arguments = read_text(folder + "cmdline");
-  const auto first = arguments.find('\0');
+  const auto name = read_whole_file(folder + "comm");
+  if (!name || *name != "spilo-guard\n") return std::nullopt;
+  const auto arguments = read_whole_file(folder + "cmdline");
+  const auto first = arguments ? arguments->find('\0') : std::string::npos;
   if (first == std::string::npos) return std::nullopt;
-  const std::string guarded = arguments.c_str() + first + 1;
+  const std::string guarded = arguments->c_str() + first + 1;
   Link link;
   link.pid = pid;
   link.process = open_pidfd(pid);

@@ -12,6 +12,7 @@
 #include <set>
 
 #include "guard/end_server.hpp"
+#include "os/read_file.hpp"
 #include "os/replace_file.hpp"
 
 namespace spilo::pg {
@@ -93,23 +94,10 @@ void sync_directory(const std::string& path) noexcept {
 }
 
 Result<std::string> read_file(const std::string& path) {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return file_error("open", path);
-  std::string out;
-  char buffer[16384];
-  for (;;) {
-    const auto got = ::read(fd, buffer, sizeof buffer);
-    if (got < 0 && errno == EINTR) continue;
-    if (got < 0) {
-      const auto error = file_error("read", path);
-      ::close(fd);
-      return error;
-    }
-    if (got == 0) break;
-    out.append(buffer, static_cast<std::size_t>(got));
-  }
-  ::close(fd);
-  return out;
+  auto text = read_whole_file(path);
+  if (text) return std::move(*text);
+  errno = text.error().value();
+  return file_error("read", path);
 }
 
 Result<void> write_file(const std::string& path, std::string_view content, mode_t mode) {
