@@ -1,13 +1,13 @@
 #include "pooler/pgbouncer.hpp"
 
 #include <fcntl.h>
-#include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <cstdio>
 #include <system_error>
 
+#include "os/spawn.hpp"
 #include "system.hpp"
 
 namespace router {
@@ -45,23 +45,12 @@ std::string_view defect_of(const Version& version) {
 }
 
 pid_t spawn_pgbouncer(std::string binary, std::string argument, int output) {
-  posix_spawn_file_actions_t actions;
-  ::posix_spawn_file_actions_init(&actions);
-  if (output != 1) ::posix_spawn_file_actions_adddup2(&actions, output, 1);
-  ::posix_spawn_file_actions_addclosefrom_np(&actions, 3);
-  posix_spawnattr_t attributes;
-  ::posix_spawnattr_init(&attributes);
-  ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID);
-
-  char zone[] = "TZ=UTC";  // the router reads the times in SHOW CLIENTS
-  char* variables[] = {zone, nullptr};
-  char* arguments[] = {binary.data(), argument.data(), nullptr};
-  pid_t process = 0;
-  const int error =
-      ::posix_spawn(&process, binary.c_str(), &actions, &attributes, arguments, variables);
-  ::posix_spawnattr_destroy(&attributes);
-  ::posix_spawn_file_actions_destroy(&actions);
-
+  spilo::Spawn order;
+  order.argv = {binary, std::move(argument)};
+  order.environment = {"TZ=UTC"};  // the router reads the times in SHOW CLIENTS
+  order.descriptors = {output, STDERR_FILENO};
+  order.own_session = true;
+  const auto [process, error] = spilo::spawn(std::move(order));
   if (error != 0) fail("{} can't be started: {}", binary, std::generic_category().message(error));
   return process;
 }

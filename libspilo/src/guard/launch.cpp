@@ -4,17 +4,16 @@
 #include <fmt/format.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <array>
 #include <cerrno>
 #include <cstring>
 
 #include "os/forks.hpp"
+#include "os/spawn.hpp"
 
 namespace spilo::guard {
 namespace {
@@ -39,29 +38,13 @@ Result<void> run_program(const std::string& program,
                          const GuardOptions& options,
                          const FileDescriptor& memory) {
   const std::string command = fmt::format("starting {} for {}", program, options.data_dir);
-  posix_spawn_file_actions_t actions;
-  posix_spawnattr_t attributes;
-  ::posix_spawn_file_actions_init(&actions);
-  ::posix_spawnattr_init(&attributes);
-  ::posix_spawn_file_actions_adddup2(&actions, memory.get(), page_fd);
-  // If the agent's standard streams were closed, the guard would use their numbers for its own descriptors.
-  for (int stream = STDIN_FILENO; stream <= STDERR_FILENO; ++stream)
-    ::posix_spawn_file_actions_addopen(&actions, stream, "/dev/null", O_RDWR, 0);
-  sigset_t none, all;
-  ::sigemptyset(&none);
-  ::sigfillset(&all);
-  ::posix_spawnattr_setsigmask(&attributes, &none);
-  ::posix_spawnattr_setsigdefault(&attributes, &all);
-  ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
-  std::array<std::string, 3> words{"spilo-guard", options.data_dir, options.log_file};
-  std::array<char*, 4> argv{words[0].data(), words[1].data(), words[2].data(), nullptr};
-  char path[] = "PATH=/usr/bin:/bin";
-  std::array<char*, 2> environment{path, nullptr};
-  pid_t pid = 0;
-  const int failed =
-      ::posix_spawn(&pid, program.c_str(), &actions, &attributes, argv.data(), environment.data());
-  ::posix_spawn_file_actions_destroy(&actions);
-  ::posix_spawnattr_destroy(&attributes);
+  static_assert(page_fd == 3);
+  Spawn order;
+  order.program = program;
+  order.argv = {"spilo-guard", options.data_dir, options.log_file};
+  order.environment = {"PATH=/usr/bin:/bin"};
+  order.descriptors = {-1, -1, memory.get()};
+  const auto [pid, failed] = spawn(std::move(order));
   if (failed != 0)
     return Error(errc::command_failed, fmt::format("{}: {}", command, std::strerror(failed)));
   const FileDescriptor process = open_pidfd(pid);

@@ -50,8 +50,14 @@ Spawned spawn(Spawn order) {
   posix_spawn_file_actions_t actions;
   ::posix_spawn_file_actions_init(&actions);
   int next = STDOUT_FILENO;
-  for (const int descriptor : order.descriptors)
-    ::posix_spawn_file_actions_adddup2(&actions, descriptor, next++);
+  for (const int descriptor : order.descriptors) {
+    if (descriptor >= 0) ::posix_spawn_file_actions_adddup2(&actions, descriptor, next);
+    ++next;
+  }
+  // /dev/null comes last, because a given descriptor can have the number of a closed standard stream.
+  for (int number = STDOUT_FILENO; number < next; ++number)
+    if (order.descriptors[static_cast<std::size_t>(number - STDOUT_FILENO)] < 0)
+      ::posix_spawn_file_actions_addopen(&actions, number, "/dev/null", O_RDWR, 0);
   ::posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
   ::posix_spawn_file_actions_addclosefrom_np(&actions, next);
   if (order.working_directory.empty() && !may_inherit_directory()) order.working_directory = "/";
@@ -61,8 +67,9 @@ Spawned spawn(Spawn order) {
   const auto argv = null_terminated(order.argv);
   const auto environment = null_terminated(order.environment);
   Spawned out;
-  out.failure =
-      ::posix_spawnp(&out.pid, argv[0], &actions, &attributes, argv.data(), environment.data());
+  const auto start = order.program.empty() ? ::posix_spawnp : ::posix_spawn;
+  const char* file = order.program.empty() ? argv[0] : order.program.c_str();
+  out.failure = start(&out.pid, file, &actions, &attributes, argv.data(), environment.data());
   ::posix_spawn_file_actions_destroy(&actions);
   ::posix_spawnattr_destroy(&attributes);
   return out;

@@ -13,10 +13,11 @@ struct Spawn {
   std::vector<std::string> argv;         // the first word is looked up in PATH
   std::vector<std::string> environment;  // all variables, as "NAME=value"
   // The descriptors that become the program's 1, 2, 3 and so on. It inherits no others, and its
-  // standard input is /dev/null.
+  // standard input is /dev/null. -1 stands for /dev/null, too.
   std::vector<int> descriptors;
   std::string working_directory;  // empty: that of this process
   bool own_session = false;
+  std::string program = {};  // the file to run, if the first word is only the name of the process
 };
 
 struct Spawned {
