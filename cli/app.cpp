@@ -6,12 +6,13 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cctype>
 #include <iostream>
 #include <iterator>
 
 #include "cli/render.hpp"
 #include "cli/schedule.hpp"
+#include "core/trimmed.hpp"
+#include "model/spelling.hpp"
 #include "os/read_file.hpp"
 
 namespace spilo::cli {
@@ -71,14 +72,6 @@ class SystemTerminal final : public Terminal {
   bool stdout_is_terminal() override { return ::isatty(STDOUT_FILENO) == 1; }
 };
 
-std::string trimmed(std::string text) {
-  const auto blank = [](unsigned char c) { return std::isspace(c) != 0; };
-  while (!text.empty() && blank(static_cast<unsigned char>(text.back()))) text.pop_back();
-  std::size_t skip = 0;
-  while (skip < text.size() && blank(static_cast<unsigned char>(text[skip]))) ++skip;
-  return text.substr(skip);
-}
-
 Aborted aborted(Terminal& terminal) {
   const bool person = terminal.stdin_is_terminal();
   return Aborted(person
@@ -105,7 +98,7 @@ std::string App::ask(std::string_view question, std::optional<std::string> other
       terminal_.out("\n");
       throw aborted(terminal_);
     }
-    auto answer = trimmed(*line);
+    std::string answer(trimmed(*line));
     if (!answer.empty()) return answer;
     if (otherwise) return *otherwise;
   }
@@ -119,10 +112,7 @@ bool App::confirm(std::string_view question) {
       terminal_.out("\n");
       throw aborted(terminal_);
     }
-    auto answer = trimmed(*line);
-    std::transform(answer.begin(), answer.end(), answer.begin(), [](unsigned char c) {
-      return static_cast<char>(std::tolower(c));
-    });
+    const auto answer = lower_case(trimmed(*line));
     if (answer == "y" || answer == "yes") return true;
     if (answer.empty() || answer == "n" || answer == "no") return false;
     terminal_.out("Please answer y or n.\n");

@@ -9,6 +9,7 @@
 #include <cstdio>
 #include <system_error>
 
+#include "core/trimmed.hpp"
 #include "os/read_file.hpp"
 #include "os/replace_file.hpp"
 
@@ -87,10 +88,7 @@ std::vector<std::string> split(std::string_view text, std::string_view separator
       parts.emplace_back();
   }
 
-  for (auto& part : parts) {
-    part.erase(part.find_last_not_of(" \t\r\n") + 1);
-    part.erase(0, part.find_first_not_of(" \t\r\n"));
-  }
+  for (auto& part : parts) part = spilo::trimmed(part);
   std::erase(parts, "");
   return parts;
 }

@@ -6,15 +6,11 @@
 #include <initializer_list>
 #include <string_view>
 
+#include "core/trimmed.hpp"
 #include "model/spelling.hpp"
 
 namespace appliance {
 namespace {
-
-std::string_view without(std::string_view letters, std::string_view text) {
-  text.remove_prefix(std::min(text.find_first_not_of(letters), text.size()));
-  return text.substr(0, text.find_last_not_of(letters) + 1);
-}
 
 // Returns true if one pair of quotes encloses the whole text. This is false for a list such as
 // 'a','b'.
@@ -38,10 +34,10 @@ std::vector<std::string> clean_values(spilo::config::Environment& environment) {
   for (auto& [name, value] : environment) {
     const std::string_view line(value.data(), value.find_last_not_of("\r\n") + 1);
     if (line.find('\n') != line.npos) continue;  // YAML, or a certificate
-    const auto inner = without(" \t", line);
+    const auto inner = spilo::trimmed(line, " \t");
     if (!is_password(name)) {
-      value =
-          std::string(is_quoted(inner) ? without(" \t", inner.substr(1, inner.size() - 2)) : inner);
+      value = std::string(
+          is_quoted(inner) ? spilo::trimmed(inner.substr(1, inner.size() - 2), " \t") : inner);
       continue;
     }
     if (is_quoted(line) || inner.size() != line.size())

@@ -6,7 +6,6 @@
 
 #include <algorithm>
 #include <array>
-#include <cctype>
 #include <charconv>
 #include <chrono>
 #include <span>
@@ -14,6 +13,7 @@
 
 #include "common/system/log.hpp"
 #include "common/system/process.hpp"
+#include "model/spelling.hpp"
 
 namespace appliance {
 namespace {
@@ -46,11 +46,7 @@ struct Field {
   std::span<const std::string_view> names;
 
   std::optional<int> value(std::string_view text) const {
-    std::string word(text);
-    std::ranges::transform(word, word.begin(), [](unsigned char letter) {
-      return static_cast<char>(std::tolower(letter));
-    });
-    const auto name = std::ranges::find(names, word);
+    const auto name = std::ranges::find(names, spilo::lower_case(text));
     if (name != names.end()) return lowest + static_cast<int>(name - names.begin());
     int out = 0;
     const auto read = std::from_chars(text.data(), text.data() + text.size(), out);

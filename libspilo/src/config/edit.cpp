@@ -7,15 +7,10 @@
 #include <vector>
 
 #include "config/yaml.hpp"
+#include "core/trimmed.hpp"
 
 namespace spilo::config {
 namespace {
-
-std::string_view trimmed(std::string_view text) {
-  while (!text.empty() && text.front() == ' ') text.remove_prefix(1);
-  while (!text.empty() && text.back() == ' ') text.remove_suffix(1);
-  return text;
-}
 
 std::vector<std::string> split_path(std::string_view dotted) {
   constexpr std::string_view parameters = "postgresql.parameters.";
@@ -129,7 +124,7 @@ Result<void> apply_setting(json::Value& config, std::string_view assignment) {
   };
   const auto equals = assignment.find('=');
   if (equals == std::string_view::npos) return refuse("there is no =; write for example ttl=30");
-  const auto path = split_path(trimmed(assignment.substr(0, equals)));
+  const auto path = split_path(trimmed(assignment.substr(0, equals), " "));
   if (std::ranges::any_of(path, &std::string::empty)) return refuse("a part of the key is empty");
   constexpr std::size_t parts_max = 32;  // as json::parse()
   if (path.size() > parts_max)
@@ -142,7 +137,7 @@ Result<void> apply_setting(json::Value& config, std::string_view assignment) {
 }
 
 Result<void> apply_parameter(json::Value& config, std::string_view assignment) {
-  return apply_setting(config, fmt::format("postgresql.parameters.{}", trimmed(assignment)));
+  return apply_setting(config, fmt::format("postgresql.parameters.{}", trimmed(assignment, " ")));
 }
 
 std::string unified_diff(std::string_view before, std::string_view after) {

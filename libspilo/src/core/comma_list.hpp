@@ -6,6 +6,8 @@
 #include <string_view>
 #include <vector>
 
+#include "core/trimmed.hpp"
+
 namespace spilo {
 
 // "a, b,c" -> a b c. Removes the characters of `padding` around each item, and leaves out empty items.
@@ -14,9 +16,7 @@ inline std::vector<std::string> split_list(std::string_view text, std::string_vi
   while (!text.empty()) {
     const auto item = text.substr(0, text.find(','));
     text.remove_prefix(std::min(item.size() + 1, text.size()));
-    const auto first = item.find_first_not_of(padding);
-    if (first != std::string_view::npos)
-      out.emplace_back(item.substr(first, item.find_last_not_of(padding) + 1 - first));
+    if (const auto inner = trimmed(item, padding); !inner.empty()) out.emplace_back(inner);
   }
   return out;
 }

@@ -6,19 +6,12 @@
 #include <cmath>
 #include <limits>
 
-#include "model/spelling.hpp"
-
+#include "core/trimmed.hpp"
 #include "model/shell_word.hpp"
+#include "model/spelling.hpp"
 
 namespace spilo {
 namespace {
-
-std::string_view trimmed(std::string_view text) {
-  constexpr std::string_view blanks = " \t\r\n";
-  const auto first = text.find_first_not_of(blanks);
-  if (first == text.npos) return {};
-  return text.substr(first, text.find_last_not_of(blanks) - first + 1);
-}
 
 struct Quantity {
   std::int64_t count = 0;

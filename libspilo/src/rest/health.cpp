@@ -1,6 +1,7 @@
 #include <algorithm>
 #include <limits>
 
+#include "model/spelling.hpp"
 #include "rest/status_json.hpp"
 #include "status_facts.hpp"
 
@@ -52,11 +53,7 @@ bool replica_ok(const PublicStatus& status, const Target& target) {
 // become lower-case text: "true", "1".
 std::string tag_text(const json::Value& value) {
   if (const auto* text = value.as_string()) return *text;
-  std::string out = value.scalar_text();
-  std::transform(out.begin(), out.end(), out.begin(), [](unsigned char c) {
-    return static_cast<char>(std::tolower(c));
-  });
-  return out;
+  return lower_case(value.scalar_text());
 }
 
 bool tags_match(const PublicStatus& status, const Target& target) {
