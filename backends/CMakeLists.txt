@@ -33,10 +33,9 @@ endfunction()
 
 spilo_store(sqlite PRIVATE SQLite::SQLite3)
 # libresolv, a part of glibc, parses the DNS records of type SRV.
-spilo_store(etcd SECTIONS etcd3 PUBLIC spilo_net PRIVATE resolv)
-spilo_store(consul PUBLIC spilo_net)
-spilo_store(zookeeper PRIVATE ZooKeeper::ZooKeeper)
-# spilo_config parses the YAML of a kubeconfig.
+spilo_store(etcd SECTIONS etcd3 PUBLIC spilo_net PRIVATE spilo_config resolv)
+spilo_store(consul PUBLIC spilo_net PRIVATE spilo_config)
+spilo_store(zookeeper PRIVATE spilo_config ZooKeeper::ZooKeeper)
 spilo_store(kubernetes PUBLIC spilo_net PRIVATE spilo_config)
 
 # The adapter for all plug-ins.

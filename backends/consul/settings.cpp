@@ -4,13 +4,22 @@
 #include <algorithm>
 
 #include "config/store_settings.hpp"
-#include "core/comma_list.hpp"
 #include "model/spelling.hpp"
 
 namespace spilo::config::consul {
 namespace {
 
 constexpr std::string_view sections[] = {"consul"};
+constexpr std::string_view reloadable[] = {"token",
+                                           "cacert",
+                                           "cert",
+                                           "key",
+                                           "key_password",
+                                           "verify",
+                                           "register_service",
+                                           "service_tags",
+                                           "service_check_interval",
+                                           "service_check_tls_server_name"};
 constexpr Key keys[] = {
     {"hosts",
      Kind::texts,
@@ -67,8 +76,6 @@ void read(const json::Value& document,
           const Section& section,
           StoreOptions& options,
           Reporter& report) {
-  ConsulSection out;
-  out.tls = read_tls(section);
   const auto scheme = lower_case(section.text("scheme", "http"));
   const int port =
       static_cast<int>(std::clamp<std::int64_t>(section.integer("port", 8500), 0, 65536));
@@ -78,13 +85,13 @@ void read(const json::Value& document,
   // The addresses of Consul's servers come from one of the keys `url`, `hosts` and `host`: the
   // first in this order that is set. Without any of these keys, the node connects to the Consul
   // agent on its own machine.
-  out.servers = {fmt::format("{}://127.0.0.1:{}", scheme, port)};
+  std::vector<std::string> servers = {fmt::format("{}://127.0.0.1:{}", scheme, port)};
   for (const char* key : {"url", "hosts", "host"}) {
     if (section.find(key) == nullptr) continue;
-    out.servers.clear();
+    servers.clear();
     for (const auto& text : section.texts(key)) {
       if (auto url = endpoint_url(text, scheme, port, nullptr, nullptr))
-        out.servers.push_back(std::move(*url));
+        servers.push_back(std::move(*url));
       else
         report.error(section.path_of(key),
                      "must be a host such as 127.0.0.1:8500 or a URL such as "
@@ -92,42 +99,31 @@ void read(const json::Value& document,
     }
     break;
   }
-  if (!out.servers.empty() && !encrypted(out.servers))
-    warn_of_plain_text(section, "scheme: https", report);
-  out.token = section.text("token");
-  out.dc = section.text("dc");
-  out.consistency = lower_case(section.text("consistency", "default"));
-  if (out.consistency != "default" && out.consistency != "consistent" && out.consistency != "stale")
-    report.error(
-        "consul.consistency",
-        fmt::format("must be default, consistent or stale, but is \"{}\"", out.consistency));
-  out.checks = section.texts("checks");
-  out.register_service = section.flag("register_service", false);
-  out.service_tags = section.texts("service_tags");
-  out.service_check_interval = section.text("service_check_interval", "5s");
-  out.service_check_tls_server_name = section.text("service_check_tls_server_name");
-  options.section = std::move(out);
+  if (!servers.empty() && !encrypted(servers)) warn_of_plain_text(section, "scheme: https", report);
+  const auto consistency = lower_case(section.text("consistency", "default"));
+  if (consistency != "default" && consistency != "consistent" && consistency != "stale")
+    report.error("consul.consistency",
+                 fmt::format("must be default, consistent or stale, but is \"{}\"", consistency));
   check_name("scope", options.scope.str(), report);
   check_name("namespace", options.name_space, report);
   check_name("name", Section(document, "").text("name"), report);
-}
 
-void from_url(const std::string& place, StoreOptions& out) {
-  ConsulSection section;
-  section.servers = split_list(place);
-  for (auto& server : section.servers) server.insert(0, "http://");
-  out.section = std::move(section);
+  auto out = json::Value::object();
+  out.set("hosts", json_list(servers)).set("consistency", consistency);
+  for (const char* key : {"token", "dc", "service_check_tls_server_name"})
+    out.set(key, section.text(key));
+  for (const char* key : {"checks", "service_tags"}) out.set(key, json_list(section.texts(key)));
+  out.set("register_service", section.flag("register_service", false));
+  out.set("service_check_interval", section.text("service_check_interval", "5s"));
+  write_tls(read_tls(section), out);
+  options.own_settings = std::move(out);
 }
 
 Result<void> set_login(const std::string& user, const std::string& password, StoreOptions& out) {
   if (!user.empty())
     return Error(errc::invalid_argument, "Consul has no users; give a token as the password");
-  std::get<ConsulSection>(out.section).token = password;
+  out.own_settings.set("token", password);
   return {};
-}
-
-void validate(const StoreOptions& options, Reporter& report) {
-  check_tls_files("consul", std::get<ConsulSection>(options.section).tls, report);
 }
 
 }  // namespace
@@ -137,12 +133,14 @@ StoreSettings settings() {
           .keys = keys,
           .example = "{hosts: [127.0.0.1:8500]}",
           .in_patroni = true,
-          .has_struct = true,
           .read = read,
-          .from_url = from_url,
           .port = 8500,
-          .validate = validate,
-          .set_login = set_login};
+          .validate = check_tls_files,
+          .set_login = set_login,
+          .set_tls = use_https,
+          .reloadable = reloadable,
+          .reload_replaces_registry = true,
+          .expires_leases = true};
 }
 
 }  // namespace spilo::config::consul

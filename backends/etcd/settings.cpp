@@ -4,13 +4,14 @@
 #include <algorithm>
 
 #include "config/store_settings.hpp"
-#include "core/comma_list.hpp"
 #include "model/spelling.hpp"
 
 namespace spilo::config::etcd {
 namespace {
 
 constexpr std::string_view sections[] = {"etcd3", "etcd"};
+constexpr std::string_view reloadable[] = {
+    "username", "password", "cacert", "cert", "key", "key_password", "verify"};
 constexpr Key keys[] = {
     {"hosts", Kind::texts, "", "the servers: `host:port` or URLs. `hosts` is a list"},
     {"host"},
@@ -36,14 +37,10 @@ constexpr Key keys[] = {
     {"verify", Kind::boolean, "`true`", "the servers' certificates are checked"}};
 
 void read(const json::Value&, const Section& section, StoreOptions& options, Reporter& report) {
-  EtcdSection out;
-  out.may_mean_v2 = section.path() == "etcd";
-  out.tls = read_tls(section);
-  out.username = section.text("username");
-  out.password = section.text("password");
-  out.use_proxies = section.flag("use_proxies", false);
-  out.srv = section.text("srv");
-  out.srv_suffix = section.text("srv_suffix");
+  auto username = section.text("username");
+  auto password = section.text("password");
+  bool use_proxies = section.flag("use_proxies", false);
+  std::vector<std::string> endpoints;  // URLs without credentials
   const auto protocol = lower_case(section.text("protocol", "http"));
   if (protocol != "http" && protocol != "https")
     report.error(section.path_of("protocol"),
@@ -54,9 +51,9 @@ void read(const json::Value&, const Section& section, StoreOptions& options, Rep
   for (const char* key : {"proxy", "url", "hosts", "host"}) {
     given = given || section.find(key) != nullptr;
     for (const auto& text : section.texts(key)) {
-      auto endpoint = endpoint_url(text, protocol, port, &out.username, &out.password);
+      auto endpoint = endpoint_url(text, protocol, port, &username, &password);
       if (endpoint)
-        out.endpoints.push_back(std::move(*endpoint));
+        endpoints.push_back(std::move(*endpoint));
       else
         report.error(section.path_of(key),
                      "must be a host such as 10.0.0.1:2379 or a URL such as http://10.0.0.1:2379; "
@@ -64,41 +61,35 @@ void read(const json::Value&, const Section& section, StoreOptions& options, Rep
     }
     // Several keys can name the members of etcd, and the most specific one is used, as in Patroni.
     // `proxy` comes before all others.
-    if (!out.endpoints.empty()) {
-      out.use_proxies = out.use_proxies || std::string_view(key) == "proxy";
+    if (!endpoints.empty()) {
+      use_proxies = use_proxies || std::string_view(key) == "proxy";
       break;
     }
   }
-  if (!out.username.empty() && out.password.empty())
+  if (!username.empty() && password.empty())
     report.error(section.path_of("password"),
                  "is not set, but username is; etcd asks for both (password or password_file)");
-  if (!given && out.srv.empty())
+  if (!given && section.text("srv").empty())
     report.error(section.path(),
                  "names no server; set hosts, for example [10.0.0.1:2379, 10.0.0.2:2379]");
   // If only `srv` is set, the DNS records decide whether the members use TLS. So do not warn of
   // unencrypted connections here.
-  if (!out.endpoints.empty() && !encrypted(out.endpoints))
+  if (!endpoints.empty() && !encrypted(endpoints))
     warn_of_plain_text(section, "protocol: https", report);
-  options.section = std::move(out);
-}
 
-void from_url(const std::string& place, StoreOptions& out) {
-  EtcdSection section;
-  for (const auto& host : split_list(place)) section.endpoints.push_back("http://" + host);
-  out.section = std::move(section);
+  auto out = json::Value::object();
+  out.set("hosts", json_list(endpoints)).set("use_proxies", use_proxies);
+  out.set("srv", section.text("srv")).set("srv_suffix", section.text("srv_suffix"));
+  out.set("username", username).set("password", password);
+  write_tls(read_tls(section), out);
+  options.own_settings = std::move(out);
 }
 
 Result<void> set_login(const std::string& user, const std::string& password, StoreOptions& out) {
   if (user.empty() && !password.empty())
     return Error(errc::invalid_argument, "a password for etcd needs a user");
-  auto& section = std::get<EtcdSection>(out.section);
-  section.username = user;
-  section.password = password;
+  out.own_settings.set("username", user).set("password", password);
   return {};
-}
-
-void validate(const StoreOptions& options, Reporter& report) {
-  check_tls_files("etcd3", std::get<EtcdSection>(options.section).tls, report);
 }
 
 }  // namespace
@@ -108,12 +99,13 @@ StoreSettings settings() {
           .keys = keys,
           .example = "{hosts: [127.0.0.1:2379]}",
           .in_patroni = true,
-          .has_struct = true,
           .read = read,
-          .from_url = from_url,
           .port = 2379,
-          .validate = validate,
-          .set_login = set_login};
+          .validate = check_tls_files,
+          .set_login = set_login,
+          .set_tls = use_https,
+          .reloadable = reloadable,
+          .expires_leases = true};
 }
 
 }  // namespace spilo::config::etcd

@@ -18,6 +18,7 @@ namespace {
 using namespace spilo::kubernetes;
 
 constexpr std::string_view sections[] = {"kubernetes"};
+constexpr std::string_view reloadable[] = {"kubeconfig", "context", "cacert"};
 constexpr Key keys[] = {
     {"namespace", Kind::name, "`default`", "namespace of the Pods"},
     {"labels", Kind::object, "", "labels of the cluster's Pods and objects"},
@@ -129,7 +130,6 @@ void read(const json::Value& document,
 // `place` is NAMESPACE?KEY=VALUE&…, with the keys of the section. Labels are written as a=b,c=d.
 // open_store() reports unknown keys.
 void from_url(const std::string& place, StoreOptions& out) {
-  out.own_section = sections[0];
   const auto query = std::min(place.find('?'), place.size());
   auto& settings = out.own_settings.set("namespace", trimmed_slashes(place.substr(0, query)));
   std::istringstream pairs(place.substr(std::min(query + 1, place.size())));
@@ -150,10 +150,6 @@ void from_url(const std::string& place, StoreOptions& out) {
   }
 }
 
-void validate(const StoreOptions& options, Reporter& report) {
-  check_readable("kubernetes.cacert", options.own_settings.get_string("cacert"), report);
-}
-
 }  // namespace
 
 StoreSettings settings() {
@@ -163,8 +159,11 @@ StoreSettings settings() {
           .in_patroni = true,
           .read = read,
           .from_url = from_url,
-          .validate = validate,
-          .url_names_file = false};
+          .validate = check_tls_files,
+          .reloadable = reloadable,
+          // Manifests of Pods set the variables even if the cluster uses another store. A node that
+          // followed them would leave its cluster, and could become a second primary.
+          .variables_yield = true};
 }
 
 }  // namespace spilo::config::kubernetes

@@ -7,7 +7,6 @@
 #include <string>
 #include <string_view>
 #include <utility>
-#include <variant>
 
 #include "spilo/open_store.hpp"
 #include "sqlite/src/sqlite_store.hpp"
@@ -44,32 +43,32 @@ bool clock_is_shifted() {
 Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
                                Clock& clock,
                                const StoreRequest& request) {
-  const auto& section = std::get<config::SqliteSection>(request.options.section);
-  if (section.path.empty())
+  const auto path = request.options.own_settings.get_string("path");
+  if (path.empty())
     return Error(errc::invalid_argument,
                  "sqlite: `path` must name the database file, for example "
                  "/var/lib/spilo/cluster.db");
-  if (request.must_exist && ::access(section.path.c_str(), F_OK) != 0)
+  if (request.must_exist && ::access(path.c_str(), F_OK) != 0)
     return Error(errc::not_found,
                  fmt::format("sqlite: there is no file {}. The first node of the cluster creates "
                              "it when it starts; is the path right?",
-                             section.path));
+                             path));
   std::error_code unknown_size;
-  if (request.must_exist && std::filesystem::file_size(section.path, unknown_size) == 0)
+  if (request.must_exist && std::filesystem::file_size(path, unknown_size) == 0)
     return Error(errc::not_found,
                  fmt::format("sqlite: the file {} is empty. The first node of the cluster fills it "
                              "when it starts; is the path right?",
-                             section.path));
+                             path));
   if (clock_is_shifted())
     request.log.warning(
         "sqlite: this process runs in a time namespace with a shifted clock. All nodes must have "
         "the same offset. Otherwise they take each other's sessions for expired");
   Options options;
-  options.file = section.path;
+  options.file = path;
   options.scope = scope_in_file(request.options);
   options.log = request.log;
   OpenedStore out;
-  out.description = "sqlite " + section.path;
+  out.description = "sqlite " + path;
 
   auto store = std::make_unique<SqliteStore>(std::move(executor), clock, std::move(options));
   out.clusters = std::bind_front(&SqliteStore::clusters, store.get());

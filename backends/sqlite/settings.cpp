@@ -16,7 +16,6 @@ constexpr std::string_view sections[] = {"sqlite"};
 constexpr Key keys[] = {{"path", Kind::text, "required", "the file that all nodes share"}};
 
 void read(const json::Value&, const Section& section, StoreOptions& options, Reporter& report) {
-  SqliteSection out;
   const auto path = section.text("path");
   if (path.empty())
     report.error("sqlite.path",
@@ -24,17 +23,15 @@ void read(const json::Value&, const Section& section, StoreOptions& options, Rep
                  "/var/lib/spilo/store.db");
   else if (path == ":memory:")
     report.error("sqlite.path", "must be a file: the nodes are processes of their own");
-  else
-    out.path = absolute_path(path);
-  options.section = std::move(out);
+  options.own_settings = json::Value::object().set("path", absolute_path(path));
 }
 
 void from_url(const std::string& place, StoreOptions& out) {
-  out.section = SqliteSection{absolute_path(place)};
+  out.own_settings.set("path", absolute_path(place));
 }
 
 void validate(const StoreOptions& options, Reporter& report) {
-  const auto& file = std::get<SqliteSection>(options.section).path;
+  const auto file = options.own_settings.get_string("path");
   const auto directory = std::filesystem::path(file).parent_path().string();
   if (::access(directory.c_str(), W_OK | X_OK) != 0)
     report.error("sqlite.path",
@@ -65,10 +62,11 @@ StoreSettings settings() {
           .keys = keys,
           .example = "{path: /var/lib/spilo/store.db}",
           .remark = "all nodes on this machine",
-          .has_struct = true,
           .read = read,
           .from_url = from_url,
-          .validate = validate};
+          .validate = validate,
+          .is_file = true,
+          .expires_leases = true};
 }
 
 }  // namespace spilo::config::sqlite

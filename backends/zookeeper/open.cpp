@@ -8,9 +8,10 @@
 #include <optional>
 #include <string_view>
 #include <utility>
-#include <variant>
 #include <vector>
 
+#include "config/readers.hpp"
+#include "ports/store_doctor.hpp"
 #include "spilo/open_store.hpp"
 #include "src/zk_feed.hpp"
 #include "zookeeper/src/zookeeper_store.hpp"
@@ -93,15 +94,15 @@ std::optional<Server> read_server(std::string_view text) {
   return out;
 }
 
-Result<Options> read_zookeeper_options(const config::ZookeeperSection& section) {
-  if (section.use_ssl)
+Result<Options> read_zookeeper_options(const config::Section& section) {
+  if (section.flag("use_ssl", false))
     return Error(errc::unsupported,
                  "zookeeper: `use_ssl` is on, but this build's client library speaks no TLS. Put a "
                  "TLS tunnel such as stunnel before the servers and set `use_ssl: false`, or use "
                  "digest credentials (auth_data, set_acls) on a network of your own");
   std::vector<std::string> problems;
   Options options;
-  for (const auto& text : section.hosts) {
+  for (const auto& text : section.texts("hosts")) {
     const auto server = read_server(text);
     if (server)
       options.servers.push_back(*server);
@@ -109,48 +110,66 @@ Result<Options> read_zookeeper_options(const config::ZookeeperSection& section) 
       problems.push_back(fmt::format(
           "zookeeper: `hosts` must list hosts such as 10.0.0.1:2181, but one is \"{}\"", text));
   }
-  if (section.hosts.empty())
+  if (section.texts("hosts").empty())
     problems.push_back("zookeeper: `hosts` must list the servers, for example 10.0.0.1:2181");
-  options.acls = read_acls(section.set_acls, problems);
-  if (const auto* auths = section.auth_data.as_object())
-    for (const auto& [scheme, credential] : *auths)
-      options.auths.push_back(Auth{scheme, credential.scalar_text()});
+  options.acls = read_acls(section.object("set_acls"), problems);
+  for (const auto& [scheme, credential] : section.pairs("auth_data"))
+    options.auths.push_back(Auth{scheme, credential});
   if (problems.empty()) check_own_acls(options, problems);
   if (!problems.empty())
     return Error(errc::invalid_argument, fmt::format("{}", fmt::join(problems, "; ")));
   return options;
 }
 
+// ZooKeeper tells its members only through commands that are off by default.
+void check_settings(doctor::Findings& out,
+                    const json::Value& settings,
+                    const std::vector<doctor::StoreServer>&,
+                    const DynamicConfig*) {
+  const config::Section section(settings, "");
+  if (section.texts("hosts").size() < 3)
+    out.add(doctor::check::store_members,
+            "zookeeper.hosts lists fewer than three servers.",
+            "Run three servers or more, and list each of them instead of a load balancer.");
+  if (const auto acls = section.object("set_acls"); acls.is_null() || acls.as_object()->empty())
+    add_open_store(out,
+                   "Set zookeeper.set_acls and auth_data, and the ACLs of the existing znodes.");
+}
+
+constexpr doctor::StoreDoctor store_doctor{.check = check_settings, .hosts_are_voters = true};
+
 }  // namespace
 
 Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
                                Clock& clock,
                                const StoreRequest& request) {
-  const auto& section = std::get<config::ZookeeperSection>(request.options.section);
+  const config::Section section(request.options.own_settings, "");
+  const auto chroot = section.text("chroot");
   auto read = read_zookeeper_options(section);
   if (!read) return read.error();
 
   auto& options = *read;
-  options.base = base_path(section.chroot, request.options.name_space, request.options.scope);
+  options.base = base_path(chroot, request.options.name_space, request.options.scope);
   options.logger = request.log;
   OpenedStore out;
   out.description = fmt::format("zookeeper {}{}{}",
-                                fmt::join(section.hosts, ","),
-                                section.chroot.empty() ? "" : "/",
-                                section.chroot);
-  out.feed = [options, chroot = section.chroot](dcs::FeedReader& reader) {
+                                fmt::join(section.texts("hosts"), ","),
+                                chroot.empty() ? "" : "/",
+                                chroot);
+  out.feed = [options, chroot](dcs::FeedReader& reader) {
     return make_feed(reader, options, chroot);
   };
 
   auto store = std::make_unique<ZookeeperStore>(std::move(executor), clock, std::move(options));
   out.use_credentials = [used = store.get()](const config::StoreOptions& changed) -> Result<void> {
-    const auto next = read_zookeeper_options(std::get<config::ZookeeperSection>(changed.section));
+    const auto next = read_zookeeper_options(config::Section(changed.own_settings, ""));
     if (!next) return next.error();
     used->use_credentials(next->auths, next->acls);
     return {};
   };
   out.clusters = std::bind_front(&ZookeeperStore::clusters, store.get());
   out.discard = std::bind_front(&ZookeeperStore::discard, store.get());
+  out.doctor = &store_doctor;
   out.store = std::move(store);
   return out;
 }

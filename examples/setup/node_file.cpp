@@ -6,6 +6,7 @@
 #include <charconv>
 #include <set>
 
+#include "common/library/config.hpp"
 #include "common/library/model.hpp"
 #include "common/postgres/sizing.hpp"
 #include "common/system/files.hpp"
@@ -161,7 +162,8 @@ std::string node_text(const Value& document) {
 
 std::string store_in(const Value& settings) {
   for (const auto& section : spilo::config::store_sections(settings)) {
-    const bool joins_machines = section != "sqlite" && section != "kubernetes";
+    const auto* store = spilo::config::store_named(section);
+    const bool joins_machines = store == nullptr || store->added != nullptr || store->port != 0;
     if (joins_machines && settings.find(section) != nullptr) return section;
   }
   return {};

@@ -108,8 +108,7 @@ TEST_CASE("watches: each user of etcd sees only its own clusters" * doctest::ski
                      base64(std::string(path) + "/"),
                      base64(std::string(path) + "0")));
   auth("enable", "{}");
-  std::get<config::EtcdSection>(fleet.store.section).username = "root";
-  std::get<config::EtcdSection>(fleet.store.section).password = "secret";
+  fleet.store.own_settings.set("username", "root").set("password", "secret");
 
   const FleetWatch watch(fleet, 1, 3, {"guest", "secret"});
   check_rights(fleet, {"root", "secret"}, {"guest", "secret"});
@@ -138,7 +137,7 @@ TEST_CASE("watches: each token of Consul sees only its own clusters" *
   const auto guest = json::parse(put("token", R"({"Policies":[{"Name":"guest"}]})").body());
 
   Fleet fleet(fmt::format("consul://127.0.0.1:{}", consul[0].port()), 0);
-  std::get<config::ConsulSection>(fleet.store.section).token = root;
+  fleet.store.own_settings.set("token", root);
   fleet.add(0, 3);
   check_rights(fleet, {.password = root}, {.password = guest->get_string("SecretID")});
 }

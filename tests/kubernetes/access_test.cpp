@@ -98,8 +98,7 @@ TEST_CASE("kubernetes: its variables do not take a node away from another store"
   const auto loaded = config::load_ctl(
       {}, {{"PATRONI_ZOOKEEPER_HOSTS", "z1"}, {"PATRONI_KUBERNETES_NAMESPACE", "shop"}});
   REQUIRE(loaded.config.has_value());
-  CHECK(loaded.config->store.own_section.empty());
-  CHECK(std::holds_alternative<config::ZookeeperSection>(loaded.config->store.section));
+  CHECK(loaded.config->store.own_section == "zookeeper");
 }
 
 TEST_CASE("kubernetes: `namespace` at the top replaces that of the section, unless it is a path") {

@@ -1,6 +1,7 @@
 // tests/integration/doctor.sh plants the mistakes on a real cluster. These are the further cases.
 #include <doctest/doctest.h>
 
+#include "etcd/src/etcd_doctor.hpp"
 #include "node/doctor/checks.hpp"
 
 namespace spilo::doctor {
@@ -16,7 +17,9 @@ std::string codes_in(const Findings& findings) {
 TEST_CASE("doctor: the servers of etcd") {
   const auto with = [](std::size_t listed, const StoreServer& server) {
     Findings out;
-    check_store(out, {.section = config::EtcdSection()}, std::vector(listed, server));
+    const std::vector servers(listed, server);
+    check_store_servers(out, servers);
+    etcd::store_doctor.check(out, {}, servers, nullptr);
     return codes_in(out);
   };
   const std::string url = "https://10.0.0.1:2379";
@@ -25,6 +28,7 @@ TEST_CASE("doctor: the servers of etcd") {
   for (const char* good : {"3.4.31", "3.5.13", "3.6.0"})
     CHECK(with(3, {url, good, 3, false}) == "");
   CHECK(with(1, {url, "3.6.0", 3, false}) == "store-hosts ");
+  CHECK(with(0, {}) == "store-members? store-version? store-open? store-tls? ");
   CHECK(with(1, {url}) == "store-members? store-open? store-version? ");
 }
 
@@ -68,9 +72,13 @@ TEST_CASE("doctor: what logical consumers can rely on") {
 TEST_CASE("doctor: the election timeout of etcd") {
   DynamicConfig config;
   const auto with = [&](const std::string& words, std::size_t voters = 3) {
-    const auto timeout = election_timeout_in(*json::parse(R"({"cmdline":["etcd")" + words + "]}"));
+    const auto timeout =
+        etcd::election_timeout_in(*json::parse(R"({"cmdline":["etcd")" + words + "]}"));
     Findings out;
-    check_store_timing(out, config, {{"https://10.0.0.1:2379", "3.6.0", voters, false, timeout}});
+    std::vector<StoreServer> servers(
+        voters, {"https://10.0.0.2:2379", "3.6.0", voters, false, std::chrono::milliseconds(1)});
+    servers.front().election_timeout = timeout;
+    etcd::store_doctor.check(out, {}, servers, &config);
     return codes_in(out);
   };
   config.timing.ttl = std::chrono::seconds(10);

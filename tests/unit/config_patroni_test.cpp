@@ -34,7 +34,7 @@ TEST_CASE("config: an IPv6 address needs no brackets before its port") {
                                       "'fe80::1%eth0:8008'}\netcd: {hosts: ['::1:2380', '::1']}"));
   CHECK(config.restapi.listen == Address{"::1", 8008});
   CHECK(config.restapi.connect_address == Address{"fe80::1%eth0", 8008});
-  CHECK(std::get<EtcdSection>(config.store.section).endpoints ==
+  CHECK(hosts_of(config.store) ==
         std::vector<std::string>{"http://[::1]:2380", "http://[::1]:2379"});
 }
 
@@ -68,8 +68,7 @@ TEST_CASE("config: variables of Kubernetes, and a list as the format of the log"
   CHECK(shown(result.problems) ==
         "warning: PATRONI_ETCD_PORT: has no effect: it is not a number but an address, which "
         "Kubernetes sets for a service of that name\n");
-  CHECK(std::get<EtcdSection>(result.config->store.section).endpoints ==
-        std::vector<std::string>{"http://h:2379"});
+  CHECK(hosts_of(result.config->store) == std::vector<std::string>{"http://h:2379"});
   CHECK(result.config->log.fields == std::vector<std::pair<std::string, std::string>>{
                                          {"message", "message"}, {"levelname", "severity"}});
 }

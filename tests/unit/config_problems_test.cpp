@@ -405,9 +405,8 @@ TEST_CASE("config: quoted values mean the same as in Patroni") {
                        "tags: {nofailover: 'false', nosync: 'yes', failover_priority: '2'}");
   const auto config = loaded(text, environment);
   CHECK(config.restapi.allowlist_include_members);
-  const auto& etcd = std::get<EtcdSection>(config.store.section);
-  CHECK(etcd.endpoints == std::vector<std::string>{"http://h:2380"});
-  CHECK(etcd.use_proxies);
+  CHECK(hosts_of(config.store) == std::vector<std::string>{"http://h:2380"});
+  CHECK(config.store.own_settings.get_bool("use_proxies"));
   CHECK_FALSE(config.node->identity.tags.nofailover);
   CHECK(config.node->identity.tags.nosync);
   CHECK(config.node->identity.tags.failover_priority == 2);
@@ -426,7 +425,7 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
                     "#!/bin/sh\necho 'postgres (PostgreSQL) 15.4 (X 15.4)'\n",
                     0700);
   auto config = loaded(least);
-  std::get<SqliteSection>(config.store.section).path = directory.path() + "/store.db";
+  config.store.own_settings.set("path", directory.path() + "/store.db");
   config.node->postgresql.bin_dir = bin;
   config.node->postgresql.data_dir = directory.path() + "/data";
   ValidateOptions options;
@@ -470,9 +469,9 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
   fs::remove(bin + "/initdb");
   CHECK(check().find("postgresql.bin_dir: initdb: not found in " + bin) != std::string::npos);
   directory.write("bin/initdb", "", 0700);
-  std::get<SqliteSection>(config.store.section).path = directory.path() + "/none/store.db";
+  config.store.own_settings.set("path", directory.path() + "/none/store.db");
   CHECK(check().find("sqlite.path: the directory") != std::string::npos);
-  std::get<SqliteSection>(config.store.section).path = directory.path() + "/store.db";
+  config.store.own_settings.set("path", directory.path() + "/store.db");
   if (const MountedFile mounted(directory.path() + "/store.db"); mounted)
     CHECK(check().find("store.db is mounted without its directory") != std::string::npos);
   config.restapi.certfile = "/nonexistent.crt";

@@ -1,3 +1,4 @@
+#include "config/store_settings.hpp"
 #include "config_texts.hpp"
 
 using namespace spilo;
@@ -20,13 +21,12 @@ postgresql:
 )",
                        hosts);
   };
-  const auto section = std::get<ZookeeperSection>(
-      loaded(text("['10.0.0.1:2181', 'z2', '[::1]:2183/apps/pg/']")).store.section);
-  CHECK(section.hosts == std::vector<std::string>{"10.0.0.1:2181", "z2:2181", "[::1]:2183"});
-  CHECK(section.chroot == "apps/pg");
-  const auto line = std::get<ZookeeperSection>(loaded(text("'z1:2181,z2:2181/pg'")).store.section);
-  CHECK(line.hosts == std::vector<std::string>{"z1:2181", "z2:2181"});
-  CHECK(line.chroot == "pg");
+  const auto list = loaded(text("['10.0.0.1:2181', 'z2', '[::1]:2183/apps/pg/']")).store;
+  CHECK(hosts_of(list) == std::vector<std::string>{"10.0.0.1:2181", "z2:2181", "[::1]:2183"});
+  CHECK(list.own_settings.get_string("chroot") == "apps/pg");
+  const auto line = loaded(text("'z1:2181,z2:2181/pg'")).store;
+  CHECK(hosts_of(line) == std::vector<std::string>{"z1:2181", "z2:2181"});
+  CHECK(line.own_settings.get_string("chroot") == "pg");
   CHECK(shown(load_text(text("[z1/a, z2/b]")).problems).find("one path for all hosts") !=
         std::string::npos);
 }
@@ -54,12 +54,12 @@ TEST_CASE("config: consul's servers, with Patroni's keys and as a list") {
         directory.write("ctl.yml", std::string("scope: s\nconsul: ") + row.section + "\n");
     const auto result = load_ctl({file}, {});
     REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
-    CHECK(std::get<ConsulSection>(result.config->store.section).servers == row.servers);
+    CHECK(hosts_of(result.config->store) == row.servers);
   }
   const auto file = directory.write("ctl.yml", "scope: s\n");
   const auto result = load_ctl({file}, {{"PATRONI_CONSUL_HOSTS", "'h1:8500','h2:8500'"}});
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
-  CHECK(std::get<ConsulSection>(result.config->store.section).servers.size() == 2);
+  CHECK(hosts_of(result.config->store).size() == 2);
   for (const char* bad : {"{host: 'a b'}", "{hosts: ['c1', 'ftp://x']}", "{scheme: ftp}"}) {
     const auto wrong = directory.write("ctl.yml", std::string("scope: s\nconsul: ") + bad + "\n");
     CHECK_MESSAGE(!load_ctl({wrong}, {}).config.has_value(), bad);
@@ -83,7 +83,7 @@ TEST_CASE("config: a store of the program reads its own section") {
   CHECK(!twice.config.has_value());
   CHECK(shown(twice.problems).find("a second store beside directory") != std::string::npos);
   // A program with its own store can still be configured to use one of libspilo's stores.
-  CHECK(with("sqlite: {path: /tmp/store.db}").config->store.own_section.empty());
+  CHECK(with("sqlite: {path: /tmp/store.db}").config->store.own_section == "sqlite");
 }
 
 TEST_CASE("config: the store as a URL") {
@@ -118,13 +118,10 @@ TEST_CASE("config: the store as a URL") {
     CAPTURE(row.url);
     const auto store = parse_store_url(row.url);
     REQUIRE(store.has_value());
-    CHECK(section_name(store->section) == row.section);
+    CHECK(store->own_section == row.section);
     CHECK(store->name_space == row.name_space);
-    std::vector<std::string> places;
-    if (const auto* etcd = std::get_if<EtcdSection>(&store->section)) places = etcd->endpoints;
-    if (const auto* consul = std::get_if<ConsulSection>(&store->section)) places = consul->servers;
-    if (const auto* keeper = std::get_if<ZookeeperSection>(&store->section)) places = keeper->hosts;
-    if (const auto* sqlite = std::get_if<SqliteSection>(&store->section)) places = {sqlite->path};
+    auto places = hosts_of(*store);
+    if (places.empty()) places = {store->own_settings.get_string("path")};
     CHECK(fmt::format("{}", fmt::join(places, " ")) == row.place);
   }
   for (const char* bad : {"ftp://h",
@@ -135,6 +132,29 @@ TEST_CASE("config: the store as a URL") {
                           "etcd3://a,b:x",
                           "etcd3://a:1,etcd3://b:2"})
     CHECK_MESSAGE(parse_store_url(bad).has_error(), bad);
+}
+
+// Watches share their connections, and a reload changes nothing, only if the options are equal.
+TEST_CASE("config: a URL and a section with the same meaning give equal options") {
+  const Directory directory;
+  const std::pair<const char*, const char*> rows[] = {
+      {"etcd3://u:p@h", "etcd3: {password: p, verify: 'on', host: h, username: u}"},
+      {"consul://:t@h", "consul: {token: t, url: 'http://h:8500', consistency: Default}"},
+      {"zookeeper://u:p@a,b", "zookeeper: {auth_data: {digest: 'u:p'}, hosts: 'a,b:2181'}"},
+      {"sqlite:///srv/x.db", "sqlite: {path: /srv/./x.db}"}};
+  for (const auto& row : rows) {
+    CAPTURE(row.first);
+    const auto result = load_ctl({directory.write("ctl.yml", row.second)}, {});
+    REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
+    CHECK(result.config->store == parse_store_url(row.first).value());
+  }
+}
+
+// Otherwise a reload would ignore the new value of a key whose name is misspelled in the list.
+TEST_CASE("config: each key that a reload applies is a key of its store") {
+  for (const auto& store : store_settings())
+    for (const auto key : store.reloadable)
+      CHECK_MESSAGE(std::ranges::count(store.keys, key, &Key::name) == 1, std::string(key));
 }
 
 TEST_CASE("config: a URL that asks for TLS is refused") {
@@ -156,13 +176,13 @@ TEST_CASE("config: a URL that asks for TLS is refused") {
 }
 
 TEST_CASE("config: the login in the URL of a store") {
-  const auto etcd = std::get<EtcdSection>(parse_store_url("etcd3://root:a,b:%40%2F@a,b")->section);
-  CHECK(etcd.username == "root");
-  CHECK(etcd.password == "a,b:@/");
-  CHECK(etcd.endpoints.size() == 2);
-  CHECK(std::get<ConsulSection>(parse_store_url("consul://:token@a,b")->section).token == "token");
-  const auto keeper = std::get<ZookeeperSection>(parse_store_url("zookeeper://u:p@a,b")->section);
-  CHECK(keeper.auth_data.get_string("digest") == "u:p");
+  const auto etcd = parse_store_url("etcd3://root:a,b:%40%2F@a,b").value();
+  CHECK(etcd.own_settings.get_string("username") == "root");
+  CHECK(etcd.own_settings.get_string("password") == "a,b:@/");
+  CHECK(hosts_of(etcd).size() == 2);
+  CHECK(parse_store_url("consul://:token@a,b")->own_settings.get_string("token") == "token");
+  const auto keeper = parse_store_url("zookeeper://u:p@a,b")->own_settings;
+  CHECK(json::dump(*keeper.find("auth_data")) == R"({"digest":"u:p"})");
 
   for (const char* bad : {"etcd3://u:seKret@a b",
                           "etcd3://u:seKret@a,u:seKret@b",

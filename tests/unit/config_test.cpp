@@ -23,8 +23,8 @@ TEST_CASE("config: the smallest configuration of a node, and its defaults") {
         R"({"ttl":10,"loop_wait":2,"retry_timeout":4})");
   CHECK(config.node->identity.use_pg_rewind);
   CHECK(config.store.name_space == "service");
-  CHECK(section_name(config.store.section) == "sqlite");
-  CHECK(std::get<SqliteSection>(config.store.section).path == "/tmp/store.db");
+  CHECK(config.store.own_section == "sqlite");
+  CHECK(config.store.own_settings.get_string("path") == "/tmp/store.db");
   CHECK(config.restapi.listen == Address{"127.0.0.1", 8008});
   CHECK_FALSE(config.restapi.protected_by_something());
   CHECK(config.guard);
@@ -145,13 +145,13 @@ x-common: &c {a: 1}
   const auto& config = *result.config;
   CHECK(config.store.scope == Scope("demo"));
   CHECK(config.store.name_space == "db/prod");
-  const auto& etcd = std::get<EtcdSection>(config.store.section);
-  CHECK(etcd.endpoints == std::vector<std::string>{"https://10.0.0.1:2379",
-                                                   "https://10.0.0.2:2379",
-                                                   "https://[fd00::3]:2379"});
-  CHECK(etcd.username == "patroni");
-  CHECK(etcd.password == "etcdpass");
-  CHECK(etcd.tls.ca_file == "/etc/ssl/etcd-ca.crt");
+  const auto& etcd = config.store.own_settings;
+  CHECK(hosts_of(config.store) == std::vector<std::string>{"https://10.0.0.1:2379",
+                                                           "https://10.0.0.2:2379",
+                                                           "https://[fd00::3]:2379"});
+  CHECK(etcd.get_string("username") == "patroni");
+  CHECK(etcd.get_string("password") == "etcdpass");
+  CHECK(etcd.get_string("cacert") == "/etc/ssl/etcd-ca.crt");
   CHECK(config.node->identity.timing == Timing{30s, 10s, 10s});
   CHECK(config.node->identity.can_bootstrap);
   CHECK(config.node->identity.conn_url == "postgres://10.0.0.1:5433/app");
@@ -290,8 +290,7 @@ postgresql:
   CHECK(config.node->postgresql.superuser.username == "su");
   CHECK(config.node->postgresql.replication.password == "x");
   CHECK(config.node->postgresql.data_dir == fs::current_path().string() + "/data");
-  CHECK(std::get<ZookeeperSection>(config.store.section).hosts ==
-        std::vector<std::string>{"z1:2181", "z2:2182"});
+  CHECK(hosts_of(config.store) == std::vector<std::string>{"z1:2181", "z2:2182"});
 }
 
 TEST_CASE("config: variables win over the file, and SPILO_ wins over PATRONI_") {
@@ -328,7 +327,7 @@ TEST_CASE("config: variables win over the file, and SPILO_ wins over PATRONI_") 
   CHECK(config.node->postgresql.bin_name.at("pg_ctl") == "ctl");
   CHECK(config.log.level == LogLevel::error);
   CHECK_FALSE(config.guard);
-  CHECK(std::get<SqliteSection>(config.store.section).path == "/srv/db");
+  CHECK(config.store.own_settings.get_string("path") == "/srv/db");
   CHECK(shown(result.problems) ==
         "warning: PATRONI_RESTAPI_LISTN: unknown variable, did you mean PATRONI_RESTAPI_LISTEN?\n");
 }
@@ -384,7 +383,7 @@ TEST_CASE("config: from the environment alone") {
                               {"PATRONI_ETCD_HOSTS", "'h1:2379','h2:2379'"}};
   const auto result = load({}, pieces);
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
-  CHECK(std::get<EtcdSection>(result.config->store.section).endpoints.size() == 2);
+  CHECK(hosts_of(result.config->store).size() == 2);
 
   const auto whole =
       load({}, {{"PATRONI_CONFIGURATION", std::string(least)}, {"PATRONI_NAME", "ignored"}});
@@ -464,7 +463,7 @@ TEST_CASE(
   const auto result = load({directory.path()}, {});
   REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
   CHECK(result.config->node->identity.node == NodeName("n2"));
-  CHECK(section_name(result.config->store.section) == "etcd3");
+  CHECK(result.config->store.own_section == "etcd3");
   CHECK(result.config->restapi.listen.port == 8008);
   directory.write("40-bad.yml", "nmae: x\n");
   const auto bad = load({directory.path()}, {});

@@ -11,6 +11,7 @@
 #include <string_view>
 #include <vector>
 
+#include "config/readers.hpp"
 #include "spilo/config/load.hpp"
 
 namespace spilo::test {
@@ -40,6 +41,10 @@ class Directory {
  private:
   std::string path_;
 };
+
+inline std::vector<std::string> hosts_of(const config::StoreOptions& store) {
+  return config::Section(store.own_settings, "").texts("hosts");
+}
 
 // The smallest configuration of a node.
 inline constexpr std::string_view least = R"(

@@ -16,23 +16,22 @@ using test::has;
 namespace {
 
 struct Settings {
-  config::ZookeeperSection section;
+  json::Value section;
+  json::Value set_acls;
+  json::Value auth_data;
   boost::asio::io_context io;
   SystemClock clock{io.get_executor()};
 
-  Settings() {
-    section.hosts = {"127.0.0.1:2181"};
-    section.set_acls = json::Value::object();
-    section.auth_data = json::Value::object();
-  }
+  Settings() { section.set("hosts", "127.0.0.1:2181"); }
   void acl(const std::string& principal, const std::vector<std::string>& permissions) {
     auto list = json::Value::array();
     for (const auto& one : permissions) list.push(one);
-    section.set_acls.set(principal, std::move(list));
+    set_acls.set(principal, std::move(list));
   }
   Result<OpenedStore> open() {
     StoreRequest request;
-    request.options.section = section;
+    request.options.own_section = "zookeeper";
+    request.options.own_settings = section.set("set_acls", set_acls).set("auth_data", auth_data);
     request.options.scope = Scope("demo");
     return open_store(io.get_executor(), clock, request);
   }
@@ -52,7 +51,7 @@ struct Settings {
 TEST_CASE("use_ssl is refused, and the error names an alternative") {
   Settings settings;
   REQUIRE(settings.open().has_value());
-  settings.section.use_ssl = true;
+  settings.section.set("use_ssl", true);
   const auto text = settings.refused(errc::unsupported);
   CHECK_MESSAGE(has(text, "`use_ssl`"), text);
   CHECK_MESSAGE(has(text, "stunnel"), text);
@@ -83,14 +82,14 @@ TEST_CASE("set_acls that would lock this node out of its own znodes are refused"
     settings.acl("digest:spilo:b6KtlF4rUCQtLcz/MW3qoXWWip4=", {"ALL"});
     const auto text = settings.refused(errc::invalid_argument);
     CHECK_MESSAGE(has(text, "auth_data"), text);
-    settings.section.auth_data.set("digest", "spilo:secret");
+    settings.auth_data.set("digest", "spilo:secret");
     const auto opened = settings.open();
     REQUIRE(opened.has_value());
     CHECK(!has(opened->description, "secret"));
   }
   SUBCASE("no permission to write") {
     Settings settings;
-    settings.section.auth_data.set("digest", "spilo:secret");
+    settings.auth_data.set("digest", "spilo:secret");
     settings.acl("auth:", {"READ", "ADMIN"});
     const auto text = settings.refused(errc::invalid_argument);
     CHECK_MESSAGE(has(text, "DELETE"), text);
@@ -102,8 +101,8 @@ TEST_CASE("set_acls that would lock this node out of its own znodes are refused"
 
 TEST_CASE("invalid hosts are refused") {
   Settings settings;
-  settings.section.hosts = {};
+  settings.section.erase("hosts");
   CHECK(has(settings.refused(errc::invalid_argument), "`hosts` must list the servers"));
-  settings.section.hosts = {"z1:2181", "z2:none"};
+  settings.section.set("hosts", "z1:2181,z2:none");
   CHECK(has(settings.refused(errc::invalid_argument), "z2:none"));
 }

@@ -55,6 +55,8 @@ Result<OpenedStore> open_store(any_io_executor executor,
                                const StoreRequest& request) {
   if (request.options.scope.empty())
     return Error(errc::invalid_argument, "the cluster has no name: set `scope`");
+  if (request.options.own_section.empty())
+    return Error(errc::invalid_argument, "no store is configured");
   const auto* store = config::store_of(request.options);
   if (store == nullptr)
     return Error(errc::unsupported,

@@ -7,19 +7,14 @@
 #include <string_view>
 #include <vector>
 
+#include "config/store_settings.hpp"
 #include "net/http.hpp"
-#include "spilo/config/config.hpp"
 
 namespace spilo {
 
-inline net::TlsOptions tls_of(const config::TlsFiles& files) {
-  net::TlsOptions out;
-  out.ca_file = files.ca_file;
-  out.cert_file = files.cert_file;
-  out.key_file = files.key_file;
-  out.key_password = files.key_password;
-  out.verify = files.verify;
-  return out;
+inline net::TlsOptions tls_of(const config::Section& section) {
+  const auto files = config::read_tls(section);
+  return {files.ca_file, files.cert_file, files.key_file, files.key_password, files.verify};
 }
 
 // Parses the URLs of the servers. `section` is the place of `texts` in the configuration. An error

@@ -4,3 +4,4 @@
 #include "config/archiving.hpp"
 #include "config/client_certificate.hpp"
 #include "config/sources.hpp"
+#include "config/store_settings.hpp"

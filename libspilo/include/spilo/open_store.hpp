@@ -21,6 +21,9 @@ namespace dcs {
 class Feed;
 class FeedReader;
 }  // namespace dcs
+namespace doctor {
+struct StoreDoctor;
+}  // namespace doctor
 
 struct StoreRequest {
   // `options.scope` must not be empty. A SQLite file stores the keys under "<name_space>/<scope>",
@@ -58,6 +61,8 @@ struct OpenedStore {
   // Deletes what remains of the scope once its keys and sessions are gone. Fencing tokens can repeat
   // afterwards, so this is only for a test's scope. Empty: nothing remains.
   std::function<Async<void>(TimePoint deadline)> discard = {};
+  // The checks of `spiloctl doctor` for this kind of store. Null: there are none.
+  const spilo::doctor::StoreDoctor* doctor = nullptr;
 };
 
 // Does not connect yet. With must_exist it only checks that the SQLite file exists. The executor

@@ -200,14 +200,15 @@ void report_unknown(const Environment& environment,
   }
 }
 
-// Returns the section of the store that is configured instead of Kubernetes. Empty: there is none.
-std::string store_instead_of_kubernetes(const json::Value& document,
-                                        std::vector<std::string> sections) {
+// Returns the section of the store that is configured instead of `section`. Empty: there is none.
+std::string store_instead_of(const std::string& section,
+                             const json::Value& document,
+                             std::vector<std::string> sections) {
   const auto is_given = [&](const std::string& name) {
-    const auto* section = document.find(name);
-    return section != nullptr && !section->is_null();
+    const auto* value = document.find(name);
+    return value != nullptr && !value->is_null();
   };
-  if (is_given("kubernetes")) return {};
+  if (is_given(section)) return {};
   if (is_given("store_plugin")) return document.find("store_plugin")->scalar_text();
   for (const auto& store : store_settings())
     sections.insert(sections.end(), store.sections.begin(), store.sections.end());
@@ -236,18 +237,17 @@ void apply_environment(json::Value& document,
                        Reporter& report,
                        const std::vector<std::string>& own_stores) {
   std::vector<std::string> known = {"CONFIGURATION", "STORE_PATH"};
-  std::vector<Variable> of_kubernetes;
+  std::vector<std::pair<std::string, Variable>> yielding;  // each with the section of its store
   for (const auto& variable : variables()) {
     known.push_back(variable.name);
-    if (variable.path.starts_with("kubernetes."))
-      of_kubernetes.push_back(variable);
+    const auto section = variable.path.substr(0, variable.path.find('.'));
+    if (const auto* store = store_named(section); store != nullptr && store->variables_yield)
+      yielding.emplace_back(section, variable);
     else
       apply_one(document, environment, variable.name, variable.path, variable.kind, report);
   }
-  // Manifests of Pods set these variables even if the cluster uses another store. A node that
-  // followed them would leave its cluster, and could become a second primary.
-  const auto other = store_instead_of_kubernetes(document, own_stores);
-  for (const auto& variable : of_kubernetes) {
+  for (const auto& [section, variable] : yielding) {
+    const auto other = store_instead_of(section, document, own_stores);
     if (other.empty())
       apply_one(document, environment, variable.name, variable.path, variable.kind, report);
     else if (const auto given = lookup(environment, variable.name))

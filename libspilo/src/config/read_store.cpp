@@ -65,10 +65,8 @@ void read_section(const json::Value& document, StoreOptions& out, Reporter& repo
   }
   const auto& store = *store_named(found.front());
   const Section section(document, found.front());
-  if (!store.has_struct) {
-    out.own_section = section.path();
-    out.own_settings = *section.self();
-  }
+  out.own_section = section.path();
+  out.own_settings = *section.self();
   if (store.read != nullptr) store.read(document, section, out, report);
   if (store.added == nullptr || !store.added->check) return;
   if (const auto checked = store.added->check(out.own_settings); !checked)
@@ -119,11 +117,6 @@ void read_own_store(const json::Value& document,
 }
 
 }  // namespace
-
-std::string section_name(const StoreSection& section) {
-  constexpr std::array<const char*, 4> names = {"sqlite", "etcd3", "consul", "zookeeper"};
-  return names[section.index()];
-}
 
 StoreOptions read_cluster_name(const json::Value& document, bool scope_required, Reporter& report) {
   StoreOptions out;

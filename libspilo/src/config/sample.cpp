@@ -86,7 +86,7 @@ class Sample {
     out_ += "\n# the store: one of these sections\n";
     for (const auto& store : store_settings())
       out_ += fmt::format("{}{}: {}{}\n",
-                          store.sections.front() == "etcd3" ? "" : "#",
+                          store.sections.front() == usual_store()->sections.front() ? "" : "#",
                           store.sections.front(),
                           store.example,
                           store.remark.empty() ? "" : fmt::format("  # {}", store.remark));

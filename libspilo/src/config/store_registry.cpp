@@ -54,9 +54,13 @@ const StoreSettings* store_named(std::string_view section) {
 }
 
 const StoreSettings* store_of(const StoreOptions& options) {
-  const bool has_struct = options.own_section.empty();
-  const auto* store = store_named(has_struct ? section_name(options.section) : options.own_section);
-  return store != nullptr && store->has_struct == has_struct ? store : nullptr;
+  return store_named(options.own_section);
+}
+
+const StoreSettings* usual_store() {
+  for (const auto& store : store_settings())
+    if (store.port != 0) return &store;
+  return nullptr;
 }
 
 Result<void> check_store_name(std::string_view name) {

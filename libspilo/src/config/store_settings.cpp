@@ -27,6 +27,22 @@ TlsFiles read_tls(const Section& section) {
   return out;
 }
 
+void write_tls(const TlsFiles& tls, json::Value& settings) {
+  settings.set("cacert", tls.ca_file).set("cert", tls.cert_file).set("key", tls.key_file);
+  settings.set("key_password", tls.key_password).set("verify", tls.verify);
+}
+
+void use_https(const TlsFiles& tls, StoreOptions& out) {
+  auto urls = Section(out.own_settings, "").texts("hosts");
+  for (auto& url : urls)
+    if (url.starts_with("http://")) url.insert(4, "s");
+  write_tls(tls, out.own_settings.set("hosts", json_list(urls)));
+}
+
+json::Value json_list(const std::vector<std::string>& texts) {
+  return json::Array(texts.begin(), texts.end());
+}
+
 void warn_of_plain_text(const Section& section, std::string_view cure, Reporter& report) {
   for (const char* key : {"cacert", "cert", "key"}) {
     if (section.find(key) == nullptr) continue;
@@ -40,10 +56,9 @@ bool encrypted(const std::vector<std::string>& urls) {
   return std::ranges::any_of(urls, [](const auto& url) { return url.starts_with("https:"); });
 }
 
-void check_tls_files(const std::string& section, const TlsFiles& tls, Reporter& report) {
-  check_readable(section + ".cacert", tls.ca_file, report);
-  check_readable(section + ".cert", tls.cert_file, report);
-  check_readable(section + ".key", tls.key_file, report);
+void check_tls_files(const StoreOptions& options, Reporter& report) {
+  for (const char* key : {"cacert", "cert", "key"})
+    check_readable(options.own_section + "." + key, options.own_settings.get_string(key), report);
 }
 
 std::string one_of(const std::vector<std::string>& names) {

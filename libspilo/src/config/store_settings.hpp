@@ -24,32 +24,38 @@ struct StoreSettings {
   // supports them all, the nodes use the first one in the alphabet, as Patroni does. If Patroni
   // does not support one of them, a second store is an error.
   bool in_patroni = false;
-  // True if the store's settings have a struct in spilo/config/config.hpp, which `read` and
-  // `from_url` write to StoreOptions::section. Only the stores of the first release have one. All
-  // other stores read their section from StoreOptions::own_settings, like a store that a program
-  // adds with Node::use_store.
-  bool has_struct = false;
-  // Reports settings that do not fit together. With `has_struct` it also writes the settings to
-  // `out`, which already has the cluster's name. Unknown keys and wrong types have been reported
-  // earlier, by the schema. Null: there is nothing to do.
+  // Reports settings that do not fit together, and writes the others to `out.own_settings`, in such
+  // a form that two sections with the same meaning are equal. `out` already has the cluster's name.
+  // Unknown keys and wrong types have been reported earlier, by the schema. Null: the section stays
+  // as it is.
   void (*read)(const json::Value& document,
                const Section& section,
                StoreOptions& out,
                Reporter& report) = nullptr;
-  // Sets the options for a URL such as "etcd3://10.0.0.1:2379". `place` is a list such as
-  // "host:port,host:port", or the part after "://" if the store has no `port`. Null: the store
-  // can't be given as a URL.
+  // The usual port of the servers. With a port, a URL such as "etcd3://10.0.0.1:2379" stands for a
+  // section that has only the key `hosts`.
+  int port = 0;
+  // Reads the URL of a store without a port. `place` is the part after "://". Null: the store has no
+  // such URL.
   void (*from_url)(const std::string& place, StoreOptions& out) = nullptr;
-  int port = 0;  // the usual port of the servers
   // Checks the store's files on this machine. Null: the store has no files here.
   void (*validate)(const StoreOptions& options, Reporter& report) = nullptr;
-  // False: although the store has no `port`, `place` in its URL is no file, and can be empty.
-  bool url_names_file = true;
-  // Adds the login of a URL or of ClientOptions to the options that `from_url` has set. Null: the
-  // store has no such login.
+  // Add the login of a URL or of ClientOptions, and the certificates of ClientOptions, to the options
+  // that a URL has given. Null: the store takes none.
   Result<void> (*set_login)(const std::string& user,
                             const std::string& password,
                             StoreOptions& out) = nullptr;
+  void (*set_tls)(const TlsFiles& tls, StoreOptions& out) = nullptr;
+  // The keys of `own_settings` that a reload applies. They leave the keys and the session in place.
+  std::span<const std::string_view> reloadable = {};
+  // OpenedStore::registry is a client of its own, so a reload replaces it.
+  bool reload_replaces_registry = false;
+  // The store is a file, and its URL is that file's path. A disk that hangs blocks the store's calls.
+  bool is_file = false;
+  // False: the store has no clock, so a lease expires only while a client watches it for a whole ttl.
+  bool expires_leases = false;
+  // The store's variables apply only if no other store is configured.
+  bool variables_yield = false;
   // Null for a store of this repository. An added store has no `keys`: it checks its section itself.
   const AddedStore* added = nullptr;
 };
@@ -60,6 +66,8 @@ std::span<const StoreSettings> store_settings();
 const StoreSettings* store_of(const StoreOptions& options);
 // Returns the store whose section has this name, or null.
 const StoreSettings* store_named(std::string_view section);
+// Returns the first store that has servers, or null.
+const StoreSettings* usual_store();
 // Joins names for a message: "etcd3, consul or zookeeper".
 std::string one_of(const std::vector<std::string>& names);
 
@@ -68,11 +76,15 @@ std::string one_of(const std::vector<std::string>& names);
 // Removes slashes at both ends, and replaces several slashes in a row by one.
 std::string trimmed_slashes(std::string_view text);
 TlsFiles read_tls(const Section& section);
+void write_tls(const TlsFiles& tls, json::Value& settings);
+// StoreSettings::set_tls for a store whose `hosts` are URLs.
+void use_https(const TlsFiles& tls, StoreOptions& out);
+json::Value json_list(const std::vector<std::string>& texts);
 // Warns if certificates are configured, but the connection is not encrypted.
 void warn_of_plain_text(const Section& section, std::string_view cure, Reporter& report);
 // Whether one of these URLs is encrypted.
 bool encrypted(const std::vector<std::string>& urls);
-void check_tls_files(const std::string& section, const TlsFiles& tls, Reporter& report);
+void check_tls_files(const StoreOptions& options, Reporter& report);
 
 // Returns the URL of an endpoint that is written as "host:port" or as a URL. Returns nothing if the
 // text is neither.

@@ -22,14 +22,13 @@ const StoreSettings* store_by_port(const std::vector<std::string>& hosts) {
     const auto found = std::ranges::find(stores, address->port, &StoreSettings::port);
     if (found != stores.end() && found->added == nullptr) return &*found;
   }
-  const auto usual = std::ranges::find_if(stores, [](const auto& one) { return one.port != 0; });
-  return usual == stores.end() ? nullptr : &*usual;
+  return usual_store();
 }
 
 std::vector<std::string> url_schemes() {
   std::vector<std::string> out;
   for (const auto& store : store_settings())
-    if (store.from_url != nullptr || store.added != nullptr)
+    if (store.port != 0 || store.from_url != nullptr || store.added != nullptr)
       out.insert(out.end(), store.sections.begin(), store.sections.end());
   return out;
 }
@@ -78,10 +77,11 @@ Result<void> read_url(std::string_view scheme, std::string_view rest, StoreOptio
     if (auto loaded = load_plugin_of_scheme(scheme); !loaded) return loaded;
   const auto* store = scheme.empty() ? store_by_port(hosts) : store_named(scheme);
   if (store != nullptr && store->added != nullptr) return read_added_url(*store->added, rest, out);
-  if (store == nullptr || store->from_url == nullptr)
+  if (store == nullptr || (store->port == 0 && store->from_url == nullptr))
     return Error(errc::invalid_argument, "the scheme must be " + one_of(url_schemes()));
+  out.own_section = store->sections.front();
   if (store->port == 0) {
-    if (rest.empty() && store->url_names_file)
+    if (rest.empty() && store->is_file)
       return Error(errc::invalid_argument,
                    fmt::format("names no file; for example {}:///var/lib/spilo/store.db", scheme));
     store->from_url(std::string(rest), out);
@@ -105,7 +105,12 @@ Result<void> read_url(std::string_view scheme, std::string_view rest, StoreOptio
   }
   if (auto name_space = trimmed_slashes(rest.substr(authority.size())); !name_space.empty())
     out.name_space = std::move(name_space);
-  store->from_url(fmt::format("{}", fmt::join(hosts, ",")), out);
+
+  const auto section = json::Value::object().set("hosts", json_list(hosts));
+  out.own_settings = section;
+  Reporter report;
+  if (store->read != nullptr) store->read(json::Value(), Section(section, ""), out, report);
+  if (report.failed()) return no_hosts;
   if (at == authority.npos) return {};
   return read_url_login(authority.substr(0, at), *store, out);
 }

@@ -16,34 +16,23 @@ void set_files(Tls& tls, const Access& access) {
   tls.key_password = access.key_password;
 }
 
-// config::parse_store_url() knows only plain connections.
-void use_https(std::vector<std::string>& urls) {
-  for (auto& url : urls)
-    if (url.starts_with("http://")) url.insert(4, "s");
-}
-
 Expected<void> set_store_access(config::StoreOptions& store, const ClientOptions& options) {
   const auto& access = options.store;
   const bool tls = options.store_tls || !access.ca_file.empty() || !access.cert_file.empty() ||
                    !access.key_file.empty();
   const bool has_login = !access.user.empty() || !access.password.empty();
   if (!tls && !has_login) return {};
-  if (auto* etcd = std::get_if<config::EtcdSection>(&store.section)) {
-    set_files(etcd->tls, access);
-    if (tls) use_https(etcd->endpoints);
-  } else if (auto* consul = std::get_if<config::ConsulSection>(&store.section)) {
-    set_files(consul->tls, access);
-    if (tls) use_https(consul->servers);
-  } else if (auto* zookeeper = std::get_if<config::ZookeeperSection>(&store.section)) {
-    zookeeper->use_ssl = tls;
-  } else {
+
+  const auto& kind = *config::store_of(store);
+  if ((tls && kind.set_tls == nullptr) || (has_login && kind.set_login == nullptr))
     return Failure{Code::invalid_argument,
                    "this store takes no password or certificate from ClientOptions; leave `store` "
                    "empty, or use Client::from_file()"};
-  }
+  config::TlsFiles files;
+  set_files(files, access);
+  if (tls) kind.set_tls(files, store);
   if (!has_login) return {};
-  return front::expected_of(
-      config::store_of(store)->set_login(access.user, access.password, store));
+  return front::expected_of(kind.set_login(access.user, access.password, store));
 }
 
 Expected<control::Settings> client_settings(const control::Sources& sources,

@@ -4,6 +4,7 @@
 #include <mutex>
 
 #include "client_impl.hpp"
+#include "config/store_settings.hpp"
 #include "process_local.hpp"
 #include "watch_group.hpp"
 #include "worker.hpp"
@@ -68,8 +69,8 @@ struct Subscription::Hub {
       std::weak_ptr<Hub> servers;
       std::weak_ptr<Hub> files;  // a disk that hangs blocks the thread
     };
-    const bool in_file =
-        store.own_section.empty() && std::holds_alternative<config::SqliteSection>(store.section);
+    const auto* kind = config::store_of(store);
+    const bool in_file = kind != nullptr && kind->is_file;
 
     auto& slots = process_local<Slots>();
     const std::lock_guard lock(slots.mutex);

@@ -138,6 +138,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::unique_ptr<dcs::Store> store;
   decltype(OpenedStore::use_credentials) use_credentials;  // empty: they can't change (any more)
   std::string outside_credentials;
+  const doctor::StoreDoctor* store_doctor = nullptr;
   std::shared_ptr<ServiceRegistry> registry;  // none: not configured, or the store has no catalogue
   int subscription = 0;
   CallSet::Id registration = 0;

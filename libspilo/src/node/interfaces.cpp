@@ -40,7 +40,8 @@ std::string Node::Impl::certificate_warning() const {
 awaitable<void> Node::Impl::watch_certificates() {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
   for (bool waited = true; waited; waited = co_await sleep_until(clock, clock.now() + 1min)) {
-    const auto expiries = co_await doctor::expiring_store_certificates(clock, config.store, 6s);
+    const auto expiries =
+        co_await doctor::expiring_store_certificates(clock, store_doctor, config.store, 6s);
     if (expiries.has_error()) co_return;
     store_certificate_warning.clear();
     if (!expiries->empty())
@@ -98,7 +99,14 @@ bool Node::Impl::open_rest() {
   status_page = std::make_unique<page::StatusPage>(
       executor, clock, board, *api, *page_calls, node::peer_options(config).http);
   examination = std::make_unique<doctor::Examination>(
-      clock, config, board, guard, postgres, [this] { return pg_options(); }, *status_page);
+      clock,
+      config,
+      store_doctor,
+      board,
+      guard,
+      postgres,
+      [this] { return pg_options(); },
+      *status_page);
   offered_files.serve(
       [this] {
         const bool offers = upgrades->record().runs();

@@ -78,6 +78,7 @@ bool Node::Impl::make_parts() {
   store_name = opened->description;
   use_credentials = std::move(opened->use_credentials);
   outside_credentials = std::move(opened->outside_credentials);
+  store_doctor = opened->doctor;
   registry = std::move(opened->registry);
   cluster_store = std::make_unique<ClusterStore>(*store, clock);
   make_controller();

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 
+#include "config/store_settings.hpp"
 #include "impl.hpp"
 #include "runtime/is_cancelled.hpp"
 
@@ -13,38 +14,14 @@ using boost::asio::awaitable;
 
 namespace {
 
-void copy_reloadable(const config::EtcdSection& next, config::EtcdSection& out) {
-  out.username = next.username;
-  out.password = next.password;
-  out.tls = next.tls;
-}
-
-void copy_reloadable(const config::ConsulSection& next, config::ConsulSection& out) {
-  out.token = next.token;
-  out.tls = next.tls;
-  out.register_service = next.register_service;
-  out.service_tags = next.service_tags;
-  out.service_check_interval = next.service_check_interval;
-  out.service_check_tls_server_name = next.service_check_tls_server_name;
-}
-
-void copy_reloadable(const config::ZookeeperSection& next, config::ZookeeperSection& out) {
-  out.auth_data = next.auth_data;
-  out.set_acls = next.set_acls;
-}
-
-// SQLite, or two different stores.
-void copy_reloadable(const auto&, auto&) {}
-
 // Returns `now` with those settings of `next` that leave the keys and the session where they are.
 config::StoreOptions reloaded_options(config::StoreOptions now, const config::StoreOptions& next) {
-  std::visit(
-      [](const auto& from, auto& to) { copy_reloadable(from, to); }, next.section, now.section);
-  if (now.own_section != "kubernetes" || next.own_section != now.own_section) return now;
+  const auto* kind = config::store_of(now);
+  if (kind == nullptr || std::ranges::count(kind->sections, next.own_section) == 0) return now;
 
-  for (const char* key : {"kubeconfig", "context", "cacert"}) {
+  for (const auto key : kind->reloadable) {
     if (const auto* value = next.own_settings.find(key))
-      now.own_settings.set(key, *value);
+      now.own_settings.set(std::string(key), *value);
     else
       now.own_settings.erase(key);
   }
@@ -118,8 +95,8 @@ awaitable<void> Node::Impl::change_credentials(config::StoreOptions wanted) {
   outside_credentials = std::move(trial->outside_credentials);
   logger.info("using the new settings for {}", store_name);
 
-  // Consul's registry is a client of its own. That of Kubernetes uses the store's credentials.
-  if (!std::holds_alternative<config::ConsulSection>(config.store.section)) co_return;
+  const auto* kind = config::store_of(config.store);
+  if (kind == nullptr || !kind->reload_replaces_registry) co_return;
   if (auto opened = open_store_with(config.store, logger))
     replace_registry(std::move(opened->registry));
 }

@@ -12,7 +12,6 @@
 #include <memory>
 #include <string>
 #include <utility>
-#include <variant>
 #include <vector>
 
 #include "spilo/core/ids.hpp"
@@ -44,62 +43,11 @@ struct TlsFiles {  // for connections to the store, or to the REST interface of 
 // The configuration can select any of these stores, even if a program was built without the backend
 // for this store. The program reports this error only when it opens the store.
 
-struct SqliteSection {  // `sqlite`
-  std::string path;     // absolute
-  bool operator==(const SqliteSection&) const = default;
-};
-
-struct EtcdSection {                   // `etcd3` or `etcd`; API v3 is used for both
-  bool may_mean_v2 = false;            // the section is `etcd`, which means API v2 in Patroni
-  std::vector<std::string> endpoints;  // "http://10.0.0.1:2379", without credentials
-  std::string srv;  // domain with SRV records of the members, instead of endpoints
-  std::string srv_suffix;
-  // Connect only to the given endpoints. Otherwise etcd is also asked for its other members.
-  bool use_proxies = false;
-  std::string username;  // empty: no authentication
-  std::string password;
-  TlsFiles tls;
-  bool operator==(const EtcdSection&) const = default;
-};
-
-struct ConsulSection {  // `consul`
-  // Addresses of Consul agents or servers in one data centre. The list `hosts` exists only in
-  // libspilo. Patroni has only one address, in `url` or `host`.
-  std::vector<std::string> servers = {"http://127.0.0.1:8500"};
-  std::string token;
-  std::string dc;
-  std::string consistency = "default";
-  std::vector<std::string> checks;
-  bool register_service = false;
-  std::vector<std::string> service_tags;
-  std::string service_check_interval = "5s";
-  std::string service_check_tls_server_name;
-  TlsFiles tls;
-  bool operator==(const ConsulSection&) const = default;
-};
-
-struct ZookeeperSection {  // `zookeeper`
-  std::vector<std::string> hosts;
-  // A path in ZooKeeper below which all keys are, without slashes at its ends. It is written after
-  // the hosts: 10.0.0.1:2181/chroot.
-  std::string chroot;
-  bool use_ssl = false;
-  TlsFiles tls;
-  json::Value set_acls;
-  json::Value auth_data;
-  bool operator==(const ZookeeperSection&) const = default;
-};
-
-using StoreSection = std::variant<SqliteSection, EtcdSection, ConsulSection, ZookeeperSection>;
-std::string section_name(const StoreSection& section);  // "sqlite", "etcd3", …
-
 struct StoreOptions {
-  StoreSection section;
   std::string name_space = "service";  // without slashes at its ends; may be empty
   Scope scope;
-  // For a store that the program provides itself (Node::use_store): the name of its section, and
-  // the section as it is in the file. `section` is then not used. For a store of libspilo,
-  // `own_section` is empty.
+  // The name of the store's section, such as "etcd3", and its content. A store of libspilo fills in
+  // the defaults. Any other store gets its section as it is in the file.
   std::string own_section;
   json::Value own_settings;
   bool operator==(const StoreOptions&) const = default;

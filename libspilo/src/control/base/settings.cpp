@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "config/config_file.hpp"
+#include "config/store_settings.hpp"
 #include "control/base/stop.hpp"
 
 namespace spilo::control {
@@ -11,7 +12,6 @@ namespace {
 
 // True if the URL has a namespace: "host:2379/sales" has one, "host:2379/" has none.
 bool names_a_name_space(std::string_view url) {
-  if (url.starts_with("sqlite:")) return false;  // the rest of the URL is a file's path
   const auto scheme = url.find("://");
   const auto path = url.find('/', scheme == url.npos ? 0 : scheme + 3);
   return path != url.npos && url.find_first_not_of('/', path) != url.npos;
@@ -57,7 +57,8 @@ Settings read_settings(const Sources& sources, const config::Environment& variab
     // The URL replaces the file's settings of the store, except `scope`. `namespace` is also kept
     // if the URL has none.
     store->scope = out.store.scope;
-    const bool is_opaque = store->own_settings.find("url") != nullptr;  // an added store's URL
+    const auto& kind = *config::store_of(*store);
+    const bool is_opaque = kind.is_file || kind.added != nullptr;  // no namespace follows the slash
     if (is_opaque || !names_a_name_space(url)) store->name_space = out.store.name_space;
     out.store = std::move(*store);
   }

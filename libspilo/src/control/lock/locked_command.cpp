@@ -10,6 +10,7 @@
 #include <csignal>
 #include <cstring>
 
+#include "config/store_settings.hpp"
 #include "control/base/cluster.hpp"
 #include "model/keys.hpp"
 #include "os/keeper.hpp"
@@ -235,10 +236,10 @@ Exit run_locked(Caller& caller, const config::StoreOptions& store, const LockedC
   require_lock_name(command.lock);
   const auto opened = open_lock_store(caller, store, command.lock);
 
-  // Kubernetes and plug-ins have no clock for leases. There a lease expires only while a client
-  // watches it for a whole ttl. With less patience, a dead holder would keep the lock for ever.
+  // In a store without a clock, a lease expires only while a client watches it for a whole ttl. With
+  // less patience, a dead holder would keep the lock for ever.
   auto patience = command.patience;
-  if (patience && !store.own_section.empty())
+  if (patience && !config::store_of(store)->expires_leases)
     patience = std::max<Duration>(*patience, command.ttl + command.ttl / 10 + 3s);
   return LockRun(caller, *opened.store, command).run(patience);
 }

@@ -18,12 +18,7 @@ inline bool is_local_host(std::string_view host) {
 
 void check_file(Findings& out, const config::Config& file);
 void check_machine(Findings& out, const config::Config& file, const MachineFacts& machine);
-void check_store(Findings& out,
-                 const config::StoreOptions& store,
-                 const std::vector<StoreServer>& servers);
-void check_store_timing(Findings& out,
-                        const DynamicConfig& config,
-                        const std::vector<StoreServer>& servers);
+void check_store_servers(Findings& out, const std::vector<StoreServer>& servers);
 void check_server(Findings& out,
                   const pg::PgOptions& options,
                   const PublicStatus& status,

@@ -60,11 +60,15 @@ awaitable<net::HttpResponse> Examination::answer() {
   check_file(out, file_);
 
   const auto store = file_.store;  // a reload may come in the meantime
-  const auto servers = co_await survey_store(clock_, store, 6s);
-  check_store(out, store, servers);
-  if (const auto status = board_.get(); status->cluster && status->cluster->config)
-    check_store_timing(out, *status->cluster->config, servers);
-  const auto expiries = co_await expiring_store_certificates(clock_, store, 3s);
+  const auto servers = co_await survey_store(clock_, store_doctor_, store, 6s);
+  check_store_servers(out, servers);
+  if (store_doctor_ != nullptr && store_doctor_->check != nullptr) {
+    const auto status = board_.get();
+    const bool has_config = status->cluster && status->cluster->config;
+    store_doctor_->check(
+        out, store.own_settings, servers, has_config ? &*status->cluster->config : nullptr);
+  }
+  const auto expiries = co_await expiring_store_certificates(clock_, store_doctor_, store, 3s);
   if (expiries.has_value())
     for (const auto& expiry : *expiries)
       out.add(check::store_certificate,
@@ -92,7 +96,7 @@ awaitable<net::HttpResponse> Examination::answer() {
 
   auto document = json::Value::object();
   document.set("findings", findings_json(out.all));
-  document.set("store_voters", store_voters_json(store, servers));
+  document.set("store_voters", store_voters_json(store_doctor_, store, servers));
   document.set("leader_probe", leader_probe_name(board_.get()->leader_probe));
   if (server.has_value()) document.set("logical_slots", logical_slots_json(*server));
   co_return rest::json_reply(200, document);

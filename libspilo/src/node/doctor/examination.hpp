@@ -11,6 +11,7 @@
 #include "model/doctor.hpp"
 #include "pg/base/connection.hpp"
 #include "pg/controller.hpp"
+#include "ports/store_doctor.hpp"
 #include "rest/http_server.hpp"
 #include "runtime/status_board.hpp"
 #include "spilo/config/config.hpp"
@@ -21,6 +22,7 @@ class Examination final : public rest::HttpHandler {
  public:
   Examination(Clock& clock,
               const config::Config& file,
+              const StoreDoctor* store_doctor,
               const StatusBoard& board,
               const std::optional<ProcessGuard>& guard,
               const std::unique_ptr<pg::PgController>& postgres,
@@ -28,6 +30,7 @@ class Examination final : public rest::HttpHandler {
               rest::HttpHandler& api)
       : clock_(clock),
         file_(file),
+        store_doctor_(store_doctor),
         board_(board),
         guard_(guard),
         postgres_(postgres),
@@ -63,6 +66,7 @@ class Examination final : public rest::HttpHandler {
 
   Clock& clock_;
   const config::Config& file_;
+  const StoreDoctor* store_doctor_;  // may be null
   const StatusBoard& board_;
   const std::optional<ProcessGuard>& guard_;
   const std::unique_ptr<pg::PgController>& postgres_;

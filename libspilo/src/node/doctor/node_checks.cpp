@@ -3,13 +3,11 @@
 
 #include <algorithm>
 #include <boost/asio/ip/address.hpp>
-#include <set>
 
 #include "config/example_passwords.hpp"
 #include "config/node_options.hpp"
 #include "doctor/checks.hpp"
 #include "model/codec.hpp"
-#include "model/etcd_version.hpp"
 
 namespace spilo::doctor {
 namespace {
@@ -18,45 +16,6 @@ bool needs_dns(const std::string& host) {
   boost::system::error_code is_name;
   boost::asio::ip::make_address(host, is_name);
   return is_name && !host.empty() && host != "*" && !is_local_host(host);
-}
-
-void add_open_store(Findings& out, std::string fix) {
-  out.add(check::store_open,
-          "The store requires no credentials. A client that writes there can run commands as "
-          "postgres on each node.",
-          std::move(fix));
-}
-
-// ZooKeeper tells its members only through commands that are off by default.
-void check_zookeeper(Findings& out, const config::ZookeeperSection& section) {
-  if (section.hosts.size() < 3)
-    out.add(check::store_members,
-            "zookeeper.hosts lists fewer than three servers.",
-            "Run three servers or more, and list each of them instead of a load balancer.");
-  if (!section.set_acls.is_object() || section.set_acls.as_object()->empty())
-    add_open_store(out,
-                   "Set zookeeper.set_acls and auth_data, and the ACLs of the existing znodes.");
-}
-
-void check_etcd(Findings& out, const std::vector<StoreServer>& servers, std::size_t voters) {
-  std::set<std::string> versions;
-  for (const auto& server : servers)
-    if (server.version.empty())
-      out.skip(check::store_version,
-               server.url + " does not tell its version.",
-               "Start that server, or remove it from the node's file.");
-    else if (versions.insert(server.version).second && revokes_valid_leases(server.version))
-      out.add(check::store_version,
-              fmt::format("etcd {} can revoke valid leases after a disk has hung.", server.version),
-              "Update to etcd 3.4.31, 3.5.13 or later.");
-
-  if (servers.size() < voters)
-    out.add(check::store_hosts,
-            fmt::format("etcd has {} members, but the node's file lists {}. The agent must notice "
-                        "which server hangs or was replaced.",
-                        voters,
-                        servers.size()),
-            "List each member in etcd3.hosts, and no load balancer.");
 }
 
 }  // namespace
@@ -140,20 +99,8 @@ void check_machine(Findings& out, const config::Config& file, const MachineFacts
     out.skip(check::clock_slew, "The agent can't read the files of chrony.", limit_slew);
 }
 
-void check_store(Findings& out,
-                 const config::StoreOptions& store,
-                 const std::vector<StoreServer>& servers) {
-  if (!store.own_section.empty() || std::holds_alternative<config::SqliteSection>(store.section))
-    return;
-  if (const auto* section = std::get_if<config::ZookeeperSection>(&store.section))
-    return check_zookeeper(out, *section);
-
-  if (servers.empty()) {
-    for (const auto& one :
-         {check::store_members, check::store_version, check::store_open, check::store_tls})
-      out.skip(one, "The node finds its store through SRV records.", "Check this by hand.");
-    return;
-  }
+void check_store_servers(Findings& out, const std::vector<StoreServer>& servers) {
+  if (servers.empty()) return;
 
   const auto voters = std::ranges::max(servers, {}, &StoreServer::voters).voters;
   if (!voters)
@@ -175,42 +122,6 @@ void check_store(Findings& out,
     out.add(check::store_tls,
             "The connections to the store have no TLS.",
             "Give the store a certificate, and use https in the node's file.");
-
-  if (std::holds_alternative<config::EtcdSection>(store.section))
-    check_etcd(out, servers, voters.value_or(0));
-}
-
-// An election of etcd takes up to two election timeouts. It must fit well between two renewals, and
-// end before the standbys revoke the lock of a silent leader.
-void check_store_timing(Findings& out,
-                        const DynamicConfig& config,
-                        const std::vector<StoreServer>& servers) {
-  using namespace std::chrono_literals;
-  constexpr Duration etcd_default = 1s;
-  auto limit = config.timing.ttl / 10;
-  if (config.silence_timeout > Duration{}) limit = std::min(limit, config.silence_timeout / 2);
-  const auto fix = fmt::format(
-      "Restart each member in turn with --election-timeout={} --heartbeat-interval={} --pre-vote. "
-      "With spilo-setup, install the newest bundles first: they set these.",
-      limit / 1ms,
-      limit / 5ms);
-
-  for (const auto& server : servers) {
-    if (server.version.empty() || server.voters < 3u) continue;
-    if (server.election_timeout > limit)
-      out.add(check::store_timing,
-              fmt::format("etcd {} has an election timeout of {} ms. The loss of etcd's leader can "
-                          "delay a failover, or stop the primary.",
-                          server.url,
-                          *server.election_timeout / 1ms),
-              fix);
-    else if (!server.election_timeout && etcd_default > limit)
-      out.skip(check::store_timing,
-               fmt::format("etcd {} shows no election timeout on its command line. The default of "
-                           "1000 ms is too long for this cluster.",
-                           server.url),
-               fix);
-  }
 }
 
 }  // namespace spilo::doctor
