@@ -4,12 +4,11 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
-#include <optional>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "config/address.hpp"
 #include "config/readers.hpp"
 #include "ports/store_doctor.hpp"
 #include "spilo/open_store.hpp"
@@ -80,20 +79,6 @@ void check_own_acls(const Options& options, std::vector<std::string>& problems) 
       "digest, or of the schemes world and ip; not one of x509, which needs TLS");
 }
 
-// Reads "10.0.0.1:2181" or "[::1]:2181", the form that the configuration gives to hosts.
-std::optional<Server> read_server(std::string_view text) {
-  const auto colon = text.rfind(':');
-  if (colon == std::string_view::npos || colon == 0) return {};
-  Server out;
-  auto host = text.substr(0, colon);
-  if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
-  out.host = std::string(host);
-  const auto port = text.substr(colon + 1);
-  const auto [end, failure] = std::from_chars(port.data(), port.data() + port.size(), out.port);
-  if (failure != std::errc{} || end != port.data() + port.size() || out.port == 0) return {};
-  return out;
-}
-
 Result<Options> read_zookeeper_options(const config::Section& section) {
   if (section.flag("use_ssl", false))
     return Error(errc::unsupported,
@@ -103,9 +88,8 @@ Result<Options> read_zookeeper_options(const config::Section& section) {
   std::vector<std::string> problems;
   Options options;
   for (const auto& text : section.texts("hosts")) {
-    const auto server = read_server(text);
-    if (server)
-      options.servers.push_back(*server);
+    if (const auto address = config::parse_address(text, 0); address && !address->host.empty())
+      options.servers.push_back({address->host, static_cast<std::uint16_t>(address->port)});
     else
       problems.push_back(fmt::format(
           "zookeeper: `hosts` must list hosts such as 10.0.0.1:2181, but one is \"{}\"", text));
