@@ -18,6 +18,7 @@
 #include <limits>
 
 #include "common/system/memory.hpp"
+#include "os/spawn.hpp"
 #include "pooler/pooler.hpp"
 #include "system.hpp"
 
@@ -145,9 +146,7 @@ Listeners take_over_ports(const Place& place) {
 
 // Returns only if the new binary does not run, or refuses the settings.
 void execute_again(std::vector<std::string> command) {
-  std::vector<char*> words;
-  for (auto& word : command) words.push_back(word.data());
-  words.push_back(nullptr);
+  const auto words = spilo::null_terminated(command);
   char validate[] = "--validate-config";
   auto trial = words;
   trial.insert(trial.begin() + 1, validate);
