@@ -2,11 +2,10 @@
 #pragma once
 
 #include <functional>
-#include <memory>
 
+#include "ports/forwarding_store.hpp"
 #include "runtime/event_list.hpp"
 #include "spilo/ports/clock.hpp"
-#include "spilo/ports/dcs.hpp"
 
 namespace spilo::events {
 
@@ -23,30 +22,21 @@ Async<void> update(dcs::Store& store,
 
 // Passes each call on unchanged, and shows what it has read and written. So the list needs no call
 // of its own to notice a change.
-class Tap final : public dcs::Store {
+class Tap final : public dcs::ForwardingStore {
  public:
-  explicit Tap(std::shared_ptr<dcs::Store> store) : store_(std::move(store)) {}
+  using ForwardingStore::ForwardingStore;
 
   std::function<void(const dcs::Snapshot&)> on_read;
   std::function<void(ConfigWrite)> on_config_write;
 
   Async<dcs::Snapshot> read(dcs::Freshness freshness, TimePoint deadline) override;
   Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline) override;
-  dcs::Limits limits() const noexcept override { return store_->limits(); }
-  Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override {
-    return store_->renew(ttl, deadline);
-  }
-  Async<void> end_session(TimePoint deadline) override { return store_->end_session(deadline); }
-  Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override {
-    return store_->changed_since(seen, deadline);
-  }
 
  private:
   Async<dcs::Committed> commit_config(dcs::Transaction transaction,
                                       std::string config,
                                       TimePoint deadline);
 
-  std::shared_ptr<dcs::Store> store_;
   std::string config_;  // as read last
 };
 

@@ -6,14 +6,14 @@
 #include <utility>
 
 #include "control/base/caller.hpp"
-#include "spilo/ports/dcs.hpp"
+#include "ports/forwarding_store.hpp"
 
 namespace spilo::control {
 
-class CountedStore final : public dcs::Store {
+class CountedStore final : public dcs::ForwardingStore {
  public:
   CountedStore(Caller& caller, std::unique_ptr<dcs::Store> store)
-      : caller_(caller), store_(std::move(store)) {}
+      : ForwardingStore(std::move(store)), caller_(caller) {}
 
   Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline) override {
     if (caller_.is_cancelled()) co_return Error(errc::cancelled);
@@ -23,21 +23,8 @@ class CountedStore final : public dcs::Store {
     co_return committed;
   }
 
-  dcs::Limits limits() const noexcept override { return store_->limits(); }
-  Async<dcs::Snapshot> read(dcs::Freshness freshness, TimePoint deadline) override {
-    return store_->read(freshness, deadline);
-  }
-  Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override {
-    return store_->renew(ttl, deadline);
-  }
-  Async<void> end_session(TimePoint deadline) override { return store_->end_session(deadline); }
-  Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override {
-    return store_->changed_since(seen, deadline);
-  }
-
  private:
   Caller& caller_;
-  std::unique_ptr<dcs::Store> store_;
 };
 
 }  // namespace spilo::control
