@@ -433,6 +433,8 @@ TEST_CASE("slot names") {
       {"", ""},
       {"\xff", "u0255"},
       {"\xf0\x9f\x98\x80", "u128512"},
+      {"\xe2\x82-", "u0226u0130_"},
+      {"\xed\xa0\x80", "u55296"},
   };
   for (const auto& [name, slot] : rows) CHECK(codec::slot_name(NodeName(name)) == slot);
   CHECK(codec::slot_name(NodeName(std::string(80, 'x'))).size() == 63);

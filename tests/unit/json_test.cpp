@@ -4,6 +4,11 @@
 
 using namespace spilo;
 
+TEST_CASE("json: a broken sequence of UTF-8 becomes one U+FFFD, and the next character stays") {
+  CHECK(json::dump("\xE2\x82-\xC3\xC3\xA9\xED\xA0\x80\xF0\x9F") ==
+        R"("\ufffd-\ufffd\u00e9\ufffd\ufffd")");
+}
+
 TEST_CASE("a text with a byte order mark, as Windows programs write it") {
   CHECK(json::parse("\xEF\xBB\xBF{\"ttl\": 30}")->get_int("ttl") == 30);
   using namespace std::string_view_literals;
