@@ -106,10 +106,10 @@ Result<Options> read_zookeeper_options(const config::Section& section) {
 }
 
 // ZooKeeper tells its members only through commands that are off by default.
-void check_settings(doctor::Findings& out,
-                    const json::Value& settings,
-                    const std::vector<doctor::StoreServer>&,
-                    const DynamicConfig*) {
+void check_for_doctor(doctor::Findings& out,
+                      const json::Value& settings,
+                      const std::vector<doctor::StoreServer>&,
+                      const DynamicConfig*) {
   const config::Section section(settings, "");
   if (section.texts("hosts").size() < 3)
     out.add(doctor::check::store_members,
@@ -120,7 +120,7 @@ void check_settings(doctor::Findings& out,
                    "Set zookeeper.set_acls and auth_data, and the ACLs of the existing znodes.");
 }
 
-constexpr doctor::StoreDoctor store_doctor{.check = check_settings, .hosts_are_voters = true};
+constexpr doctor::StoreDoctor store_doctor{.check = check_for_doctor, .hosts_are_voters = true};
 
 }  // namespace
 
