@@ -1,4 +1,3 @@
-#include "config/store_settings.hpp"
 #include "config_texts.hpp"
 
 using namespace spilo;
@@ -148,13 +147,6 @@ TEST_CASE("config: a URL and a section with the same meaning give equal options"
     REQUIRE_MESSAGE(result.config.has_value(), shown(result.problems));
     CHECK(result.config->store == parse_store_url(row.first).value());
   }
-}
-
-// Otherwise a reload would ignore the new value of a key whose name is misspelled in the list.
-TEST_CASE("config: each key that a reload applies is a key of its store") {
-  for (const auto& store : store_settings())
-    for (const auto key : store.reloadable)
-      CHECK_MESSAGE(std::ranges::count(store.keys, key, &Key::name) == 1, std::string(key));
 }
 
 TEST_CASE("config: a URL that asks for TLS is refused") {

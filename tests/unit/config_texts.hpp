@@ -11,7 +11,6 @@
 #include <string_view>
 #include <vector>
 
-#include "config/readers.hpp"
 #include "spilo/config/load.hpp"
 
 namespace spilo::test {
@@ -43,7 +42,10 @@ class Directory {
 };
 
 inline std::vector<std::string> hosts_of(const config::StoreOptions& store) {
-  return config::Section(store.own_settings, "").texts("hosts");
+  std::vector<std::string> out;
+  if (const auto* hosts = store.own_settings.find("hosts"))
+    for (const auto& host : *hosts->as_array()) out.push_back(host.scalar_text());
+  return out;
 }
 
 // The smallest configuration of a node.

@@ -2,6 +2,7 @@
 // match the tables of settings in the code, and that a node uses the defaults of these tables.
 #include <doctest/doctest.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <fstream>
 #include <map>
@@ -315,4 +316,11 @@ TEST_CASE("the section of each store is recognized in the cluster's configuratio
       CHECK(right_place(name, Document::cluster) ==
             "has no effect here; it belongs to the file of each node, as " + std::string(name));
     }
+}
+
+// Otherwise a reload would ignore the new value of a key whose name is misspelled in the list.
+TEST_CASE("config: each key that a reload applies is a key of its store") {
+  for (const auto& store : config::store_settings())
+    for (const auto key : store.reloadable)
+      CHECK_MESSAGE(std::ranges::count(store.keys, key, &Key::name) == 1, std::string(key));
 }
