@@ -6,13 +6,14 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cctype>
-#include <fstream>
 #include <iostream>
 #include <iterator>
 
 #include "cli/render.hpp"
 #include "cli/schedule.hpp"
+#include "core/trimmed.hpp"
+#include "model/spelling.hpp"
+#include "os/read_file.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -71,14 +72,6 @@ class SystemTerminal final : public Terminal {
   bool stdout_is_terminal() override { return ::isatty(STDOUT_FILENO) == 1; }
 };
 
-std::string trimmed(std::string text) {
-  const auto blank = [](unsigned char c) { return std::isspace(c) != 0; };
-  while (!text.empty() && blank(static_cast<unsigned char>(text.back()))) text.pop_back();
-  std::size_t skip = 0;
-  while (skip < text.size() && blank(static_cast<unsigned char>(text[skip]))) ++skip;
-  return text.substr(skip);
-}
-
 Aborted aborted(Terminal& terminal) {
   const bool person = terminal.stdin_is_terminal();
   return Aborted(person
@@ -105,7 +98,7 @@ std::string App::ask(std::string_view question, std::optional<std::string> other
       terminal_.out("\n");
       throw aborted(terminal_);
     }
-    auto answer = trimmed(*line);
+    std::string answer(trimmed(*line));
     if (!answer.empty()) return answer;
     if (otherwise) return *otherwise;
   }
@@ -119,10 +112,7 @@ bool App::confirm(std::string_view question) {
       terminal_.out("\n");
       throw aborted(terminal_);
     }
-    auto answer = trimmed(*line);
-    std::transform(answer.begin(), answer.end(), answer.begin(), [](unsigned char c) {
-      return static_cast<char>(std::tolower(c));
-    });
+    const auto answer = lower_case(trimmed(*line));
     if (answer == "y" || answer == "yes") return true;
     if (answer.empty() || answer == "n" || answer == "no") return false;
     terminal_.out("Please answer y or n.\n");
@@ -140,14 +130,9 @@ std::string App::ask_secret(std::string_view question) {
 
 std::string App::file_text(const std::string& name) {
   if (name == "-") return terminal_.read_all();
-  std::ifstream in(name);
-  std::string text;
-  // Read through the stream. An iterator over the stream's buffer would throw if reading fails.
-  // This happens for a directory, which can be opened but not read.
-  for (char block[4096]; in.read(block, sizeof block) || in.gcount() > 0;)
-    text.append(block, static_cast<std::size_t>(in.gcount()));
-  if (!in.eof()) throw Stop(Exit::error, fmt::format("{} can't be read", name));
-  return text;
+  auto text = read_whole_file(name);
+  if (!text) throw Stop(Exit::error, fmt::format("{} can't be read", name));
+  return std::move(*text);
 }
 
 void App::phase(const ReportedDecision& decision, WallTime start) {

@@ -41,6 +41,13 @@ class Directory {
   std::string path_;
 };
 
+inline std::vector<std::string> hosts_of(const config::StoreOptions& store) {
+  std::vector<std::string> out;
+  if (const auto* hosts = store.own_settings.find("hosts"))
+    for (const auto& host : *hosts->as_array()) out.push_back(host.scalar_text());
+  return out;
+}
+
 // The smallest configuration of a node.
 inline constexpr std::string_view least = R"(
 scope: batman
