@@ -34,7 +34,7 @@ TEST_CASE("consumers: a nearly full disk loses only the WAL that nothing needs")
   archive(of_slot);
 
   Parts parts(bench, node.options);
-  pg::UnneededWal cleaner(parts.places, parts.session, parts.clock, parts.background, parts.log);
+  pg::UnneededWal cleaner(parts.context);
   const auto look = [&](NodeView view) {
     view.disk_low = true;
     cleaner.note(view);

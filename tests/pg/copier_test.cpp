@@ -17,8 +17,7 @@ namespace fs = std::filesystem;
 
 struct Target : Parts {
   using Parts::Parts;
-  pg::Copier copier{
-      options, places, data, copy, postmaster, programs, others, configuration, clock, log, say};
+  pg::Copier copier{context, copy, others, configuration};
 };
 
 DirectoryMethod copy_method(const std::string& name, const std::string& command = {}) {

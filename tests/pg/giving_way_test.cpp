@@ -17,7 +17,7 @@ using namespace std::chrono_literals;
 
 struct OurSite : Parts {
   using Parts::Parts;
-  pg::GivingWay giving_way{options, places, own_log, others, upstream_log, clock};
+  pg::GivingWay giving_way{context, own_log, others, upstream_log};
 };
 
 }  // namespace

@@ -12,7 +12,7 @@ namespace fs = std::filesystem;
 
 struct Creation : Parts {
   using Parts::Parts;
-  pg::NewCluster steps{options, places, copy, programs, postmaster, session, clock, log, say};
+  pg::NewCluster steps{context, copy};
 };
 
 }  // namespace

@@ -65,13 +65,24 @@ struct Parts {
   int lives = 0;
   pg::Postmaster postmaster{places, background, log, [this] { ++lives; }};
   pg::LocalSession session{options, postmaster, clock, background, log};
-  pg::Checkpoints checkpoints{postmaster, session, clock, background, log};
-  pg::Configuration configuration{
-      options, dynamic, places, data, programs, postmaster, session, clock, background, log};
-  pg::OtherServers others{options, places, programs, clock, log};
-  pg::UpstreamLog upstream_log{options, places, others, clock, log};
+  pg::Context context{options,
+                      options,
+                      dynamic,
+                      places,
+                      data,
+                      programs,
+                      postmaster,
+                      session,
+                      clock,
+                      background,
+                      log,
+                      say};
+  pg::Checkpoints checkpoints{context};
+  pg::Configuration configuration{context};
+  pg::OtherServers others{context};
+  pg::UpstreamLog upstream_log{context, others};
   pg::KeptFiles kept_files{places, data, clock, log, say};
-  pg::OwnLog own_log{places, programs, postmaster, session, clock, log};
+  pg::OwnLog own_log{context};
 };
 
 // Options for parts that use PostgreSQL's programs on a data directory, but no server.

@@ -69,15 +69,7 @@ TEST_CASE("parts: the server process, its sessions, checkpoints, slots and log")
   REQUIRE_OK(run(parts.io, parts.checkpoints.run(parts.soon())));
   CHECK(node.value("SELECT checkpoint_lsn FROM pg_control_checkpoint()") != checkpoint);
 
-  pg::Slots slots(parts.options,
-                  parts.dynamic,
-                  parts.places,
-                  parts.programs,
-                  parts.postmaster,
-                  parts.session,
-                  parts.clock,
-                  parts.background,
-                  parts.log);
+  pg::Slots slots(parts.context);
   SlotPlan plan;
   plan.wanted.emplace_back();
   plan.wanted.back().name = "n2";

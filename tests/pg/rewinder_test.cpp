@@ -17,18 +17,7 @@ struct FormerPrimary : Parts {
     use_programs();
     return run(io, rewinder.rewind(task));
   }
-  pg::Rewinder rewinder{options,
-                        places,
-                        data,
-                        kept_files,
-                        programs,
-                        others,
-                        own_log,
-                        upstream_log,
-                        configuration,
-                        clock,
-                        log,
-                        say};
+  pg::Rewinder rewinder{context, kept_files, others, own_log, upstream_log, configuration};
 };
 
 Async<bool> answer_to(boost::asio::awaitable<bool> question) {

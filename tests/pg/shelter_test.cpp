@@ -129,7 +129,7 @@ TEST_CASE("shelter: the old data survive a method that deletes the cluster") {
   for (const std::string_view moment : {"moving", "moved", "no room"}) {
     REQUIRE_OK(b.stop());
     Parts killed(pair.bench, b.options);
-    pg::Shelter shelter(killed.places, killed.data, killed.copy, killed.configuration, killed.log);
+    pg::Shelter shelter(killed.context, killed.copy, killed.configuration);
     REQUIRE_OK(shelter.prepare(killed.places.new_dir()));
     // As on a full volume, the directory for the program's files can't be created.
     if (moment == "no room") write_text(pg::link_text(pair.data + "/pg_wal") + "9", "");

@@ -21,7 +21,7 @@ namespace fs = std::filesystem;
 
 struct Replica : Parts {
   using Parts::Parts;
-  pg::SlotFiles slots{options, places, configuration.settings(), others, clock, log};
+  pg::SlotFiles slots{context, configuration.settings(), others};
 };
 
 void use_logical_wal(Node& node, DynamicConfig& dynamic) {

@@ -21,8 +21,7 @@ struct Primary : Parts {
     std::optional<pg::Following> none;
     return run(io, commits.set(names, none, clock.now() + limit));
   }
-  pg::SyncCommits commits{
-      dynamic, places, programs, postmaster, session, checkpoints, configuration, clock};
+  pg::SyncCommits commits{context, checkpoints, configuration};
 };
 
 pid_t checkpointer_of(Node& node) {

@@ -608,16 +608,9 @@ TEST_CASE("a new primary is kept if its control file can't be read for a moment"
   Node node(bench, "n1");
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
   Parts parts(bench, node.options);
-  const pg::Timelines timelines(parts.places, parts.postmaster, parts.session, parts.clock);
+  const pg::Timelines timelines(parts.context);
   pg::DiskWriter writer(parts.clock, parts.background);
-  const pg::TimelineMarks marks(parts.places,
-                                parts.postmaster,
-                                parts.session,
-                                timelines,
-                                writer,
-                                parts.clock,
-                                parts.background,
-                                parts.log);
+  const pg::TimelineMarks marks(parts.context, timelines, writer);
   const auto control = node.options.data_dir + "/global/pg_control";
   std::filesystem::permissions(control, std::filesystem::perms(0));
   boost::asio::steady_timer later(bench.io, 100ms);

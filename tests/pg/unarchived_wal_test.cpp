@@ -50,13 +50,7 @@ struct LostPrimary {
   struct Agent {
     explicit Agent(LostPrimary& node) : parts(node.bench, node.options) { parts.use_programs(); }
     Parts parts;
-    pg::UnarchivedWal unarchived{parts.places,
-                                 parts.programs,
-                                 parts.configuration,
-                                 parts.clock,
-                                 parts.background,
-                                 parts.log,
-                                 parts.say};
+    pg::UnarchivedWal unarchived{parts.context, parts.configuration};
   };
 
   Bench bench;

@@ -510,16 +510,24 @@ TEST_CASE("timelines: the newest one with WAL, and marks that must not be a stan
   DirectoryParts parts;
   pg::Postmaster postmaster(parts.places, parts.background, parts.log, [] {});
   pg::LocalSession session(parts.options, postmaster, parts.clock, parts.background, parts.log);
-  pg::Timelines timelines(parts.places, postmaster, session, parts.clock);
+  pg::Programs programs(parts.options, parts.clock);
+  const DynamicConfig dynamic;
+  const std::function<void(std::string)> say;
+  const pg::Context context{parts.options,
+                            parts.options,
+                            dynamic,
+                            parts.places,
+                            parts.data,
+                            programs,
+                            postmaster,
+                            session,
+                            parts.clock,
+                            parts.background,
+                            parts.log,
+                            say};
+  pg::Timelines timelines(context);
   pg::DiskWriter writer(parts.clock, parts.background);
-  pg::TimelineMarks marks(parts.places,
-                          postmaster,
-                          session,
-                          timelines,
-                          writer,
-                          parts.clock,
-                          parts.background,
-                          parts.log);
+  pg::TimelineMarks marks(context, timelines, writer);
   timelines.use_segment_size(16 << 20);
   parts.write("pg_wal/000000050000000000000001", "");
   // Without a history file this segment is what an interrupted promotion has left.

@@ -368,67 +368,49 @@ struct PgController::Impl {
   ServerModule server_module{places, programs, clock, background, log};
   Postmaster postmaster{places, background, log, [this] { session.forget_server(); }};
   LocalSession session{options, postmaster, clock, background, log};
-  LoginCheck logins{session, server_log, clock, background, log};
-  Fitness fitness{dynamic, session, clock, background, log};
-  Checkpoints checkpoints{postmaster, session, clock, background, log};
-  SilentReaders silent_readers{places, postmaster, session, clock, log};
-  Configuration configuration{
-      options, dynamic, places, data, programs, postmaster, session, clock, background, log};
-  SyncCommits sync_commits{
-      dynamic, places, programs, postmaster, session, checkpoints, configuration, clock};
-  Timelines timelines{places, postmaster, session, clock};
-  TimelineMarks marks{places, postmaster, session, timelines, writer, clock, background, log};
-  Slots slots{options, dynamic, places, programs, postmaster, session, clock, background, log};
-  OtherServers others{options, places, programs, clock, log};
-  UpstreamLog upstream_log{options, places, others, clock, log};
+  Context context{options,
+                  local,
+                  dynamic,
+                  places,
+                  data,
+                  programs,
+                  postmaster,
+                  session,
+                  clock,
+                  background,
+                  log,
+                  tell};
+  LoginCheck logins{context, server_log};
+  Fitness fitness{context};
+  Checkpoints checkpoints{context};
+  SilentReaders silent_readers{context};
+  Configuration configuration{context};
+  SyncCommits sync_commits{context, checkpoints, configuration};
+  Timelines timelines{context};
+  TimelineMarks marks{context, timelines, writer};
+  Slots slots{context};
+  OtherServers others{context};
+  UpstreamLog upstream_log{context, others};
   KeptFiles kept_files{places, data, clock, log, tell};
-  TlsFiles tls_files{options, places, configuration};
-  Copier copier{
-      options, places, data, copy, postmaster, programs, others, configuration, clock, log, tell};
-  SlotFiles slot_files{options, places, configuration.settings(), others, clock, log};
-  OwnLog own_log{places, programs, postmaster, session, clock, log};
-  GivingWay giving_way{options, places, own_log, others, upstream_log, clock};
-  Rewinder rewinder{options,
-                    places,
-                    data,
-                    kept_files,
-                    programs,
-                    others,
-                    own_log,
-                    upstream_log,
-                    configuration,
-                    clock,
-                    log,
-                    tell};
-  UnarchivedWal unarchived_wal{places, programs, configuration, clock, background, log, tell};
-  UnneededWal unneeded_wal{places, session, clock, background, log};
-  NewCluster new_cluster{options, places, copy, programs, postmaster, session, clock, log, tell};
-  RecentPadding recent_padding{places, clock, background};
-  RouterAccess router_access{options, postmaster, session, clock, background, log};
+  TlsFiles tls_files{context, configuration};
+  Copier copier{context, copy, others, configuration};
+  SlotFiles slot_files{context, configuration.settings(), others};
+  OwnLog own_log{context};
+  GivingWay giving_way{context, own_log, others, upstream_log};
+  Rewinder rewinder{context, kept_files, others, own_log, upstream_log, configuration};
+  UnarchivedWal unarchived_wal{context, configuration};
+  UnneededWal unneeded_wal{context};
+  NewCluster new_cluster{context, copy};
+  RecentPadding recent_padding{context};
+  RouterAccess router_access{context};
   ReplayWatch replay;
   PendingRestart pending;
-  BlockedReplay blocked_replay{options, postmaster, session, clock, log};
-  Archive archive{options,
-                  dynamic,
-                  configuration,
-                  others,
-                  marks,
-                  unarchived_wal,
-                  checkpoints,
-                  writer,
-                  clock,
-                  log};
-  DirectoryObserver directory_observer{
-      options, places, data, copy, programs, postmaster, configuration, timelines, log};
-  Observer observer{options,
-                    local,
-                    dynamic,
+  BlockedReplay blocked_replay{context};
+  Archive archive{context, configuration, others, marks, unarchived_wal, checkpoints, writer};
+  DirectoryObserver directory_observer{context, copy, configuration, timelines};
+  Observer observer{context,
                     task_running,
-                    places,
-                    programs,
                     directory_observer,
-                    postmaster,
-                    session,
                     configuration,
                     sync_commits,
                     timelines,
@@ -437,17 +419,14 @@ struct PgController::Impl {
                     blocked_replay,
                     router_access,
                     replay,
-                    pending,
-                    clock,
-                    background,
-                    log};
+                    pending};
 
   std::string created;  // identifies the files of the running creation, while it may discard them
   std::string kept_failure;  // the directory of the last creation that failed
   TimePoint may_write_until = TimePoint::max();
   std::function<Async<void>(std::string reason)> before_planned_stop;  // may be empty
-  Hold::Server for_holds{options, dynamic, may_write_until, session, clock, log, {}};
-  WorkCheck work_check{for_holds, postmaster};
+  Hold::Server for_holds{context, may_write_until, {}};
+  WorkCheck work_check{for_holds};
 
   std::string refused_logins;   // see PgController::note_refused_logins()
   TimePoint answered_at{};      // when the last observation with an answer of the server began

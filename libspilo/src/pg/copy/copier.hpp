@@ -1,7 +1,6 @@
 // Makes a new data directory as a copy of another server, by pg_basebackup or a configured program.
 #pragma once
 
-#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -10,7 +9,7 @@
 #include "copy/old_data.hpp"
 #include "copy/shelter.hpp"
 #include "ha/task.hpp"
-#include "server/postmaster.hpp"
+#include "pg/part.hpp"
 #include "settings/configuration.hpp"
 #include "upstream/other_servers.hpp"
 
@@ -34,31 +33,13 @@ std::vector<DirectoryMethod> copy_methods(const ha::Task& task,
 // its own files. Otherwise the result is empty.
 std::string unreadable_file_cure(std::string_view output, const ha::Upstream& source);
 
-class Copier {
+class Copier : Part {
  public:
-  // `say` is called with the progress of long steps.
-  Copier(const PgOptions& options,
-         const Places& places,
-         DataDirectory& data,
+  Copier(const Context& context,
          NewCopy& copy,
-         Postmaster& postmaster,
-         const Programs& programs,
          const OtherServers& others,
-         const Configuration& configuration,
-         Clock& clock,
-         Logger log,
-         std::function<void(std::string)> say)
-      : options_(options),
-        places_(places),
-        data_(data),
-        copy_(copy),
-        postmaster_(postmaster),
-        programs_(programs),
-        others_(others),
-        configuration_(configuration),
-        clock_(clock),
-        log_(std::move(log)),
-        say_(std::move(say)) {}
+         const Configuration& configuration)
+      : Part(context), copy_(copy), others_(others), configuration_(configuration) {}
 
   // ---- copier.cpp ----
   // Tries the methods in their order until one succeeds. Returns true if that method has written
@@ -112,19 +93,11 @@ class Copier {
                                      const std::vector<Assignment>& tablespaces,
                                      bool has_slot);
 
-  const PgOptions& options_;
-  const Places& places_;
-  DataDirectory& data_;
   NewCopy& copy_;
-  Postmaster& postmaster_;
-  const Programs& programs_;
   const OtherServers& others_;
   const Configuration& configuration_;
-  Clock& clock_;
-  Logger log_;
-  std::function<void(std::string)> say_;
-  OldData old_data_{places_, data_, copy_, postmaster_, clock_, log_};
-  Shelter shelter_{places_, data_, copy_, configuration_, log_};
+  OldData old_data_{context_, copy_};
+  Shelter shelter_{context_, copy_, configuration_};
   std::string usable_data_;  // where the old data are during a copy; empty if they can't be started
   std::shared_future<bool> hang_;  // the running examination of the files
   bool hangs_ = false;             // the result of the previous examination

@@ -11,7 +11,7 @@
 
 #include "base/disk_work.hpp"
 #include "copy/new_copy.hpp"
-#include "server/postmaster.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
@@ -24,7 +24,7 @@ struct Fingerprint {
 // Call this on another thread, because there can be millions of files.
 Fingerprint fingerprint_of(const std::string& data_dir);
 
-class OldData {
+class OldData : Part {
  public:
   struct Record {
     Fingerprint files;
@@ -35,18 +35,7 @@ class OldData {
     std::string program;
   };
 
-  OldData(const Places& places,
-          DataDirectory& data,
-          NewCopy& copy,
-          Postmaster& postmaster,
-          Clock& clock,
-          Logger log)
-      : places_(places),
-        data_(data),
-        copy_(copy),
-        postmaster_(postmaster),
-        clock_(clock),
-        log_(std::move(log)) {}
+  OldData(const Context& context, NewCopy& copy) : Part(context), copy_(copy) {}
 
   // Call this before `program` runs.
   Async<void> record(std::string program);
@@ -69,12 +58,7 @@ class OldData {
   bool has_other_cause(const Record& before) const;
   Result<void> judge(const Record& before, const Fingerprint& now);
 
-  const Places& places_;
-  DataDirectory& data_;
   NewCopy& copy_;
-  Postmaster& postmaster_;
-  Clock& clock_;
-  Logger log_;
   std::optional<Record> record_;
   DiskWork scanning_;
   std::shared_future<Fingerprint> scanned_;

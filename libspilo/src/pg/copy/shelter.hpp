@@ -12,22 +12,15 @@
 
 #include "copy/new_copy.hpp"
 #include "datadir/linked_places.hpp"
+#include "pg/part.hpp"
 #include "settings/configuration.hpp"
 
 namespace spilo::pg {
 
-class Shelter {
+class Shelter : Part {
  public:
-  Shelter(const Places& places,
-          DataDirectory& data,
-          NewCopy& copy,
-          const Configuration& configuration,
-          Logger log)
-      : places_(places),
-        data_(data),
-        copy_(copy),
-        configuration_(configuration),
-        log_(std::move(log)) {}
+  Shelter(const Context& context, NewCopy& copy, const Configuration& configuration)
+      : Part(context), copy_(copy), configuration_(configuration) {}
 
   // True if the old files can't leave the directory of a tablespace, because it is a mount point or its
   // parent is not writable. They only move to a subdirectory, and a program may refuse that.
@@ -60,11 +53,8 @@ class Shelter {
   Result<void> restore_places(const Record& record);
   Result<void> restore_configuration(const Record& record) const;
 
-  const Places& places_;
-  DataDirectory& data_;
   NewCopy& copy_;
   const Configuration& configuration_;
-  Logger log_;
   std::string wal_place_;
 };
 

@@ -6,15 +6,15 @@
 #include <string>
 #include <vector>
 
-#include "datadir/places.hpp"
+#include "pg/part.hpp"
 #include "settings/configuration.hpp"
 
 namespace spilo::pg {
 
-class TlsFiles {
+class TlsFiles : Part {
  public:
-  TlsFiles(const PgOptions& options, const Places& places, const Configuration& configuration)
-      : options_(options), places_(places), configuration_(configuration) {}
+  TlsFiles(const Context& context, const Configuration& configuration)
+      : Part(context), configuration_(configuration) {}
 
   // Call this before the data are replaced. The copy outlasts the agent. If an earlier copy was not
   // put back yet, that copy stays, because the data directory may have another node's files.
@@ -27,8 +27,6 @@ class TlsFiles {
   std::vector<std::string> configured_paths() const;
   std::string kept() const;
 
-  const PgOptions& options_;
-  const Places& places_;
   const Configuration& configuration_;
   // pg_rewind removes the file with the copy if that file must be inside the data directory.
   std::string in_memory_;

@@ -2,14 +2,10 @@
 #pragma once
 
 #include <string>
-#include <utility>
 
-#include "base/programs.hpp"
 #include "copy/new_copy.hpp"
-#include "datadir/data_directory.hpp"
-#include "datadir/places.hpp"
 #include "model/node_view.hpp"
-#include "server/postmaster.hpp"
+#include "pg/part.hpp"
 #include "settings/configuration.hpp"
 #include "wal/timelines.hpp"
 
@@ -17,26 +13,13 @@ namespace spilo::pg {
 
 std::string home_of(const std::string& data_dir);  // NodeView::home
 
-class DirectoryObserver {
+class DirectoryObserver : Part {
  public:
-  DirectoryObserver(const PgOptions& options,
-                    const Places& places,
-                    const DataDirectory& data,
+  DirectoryObserver(const Context& context,
                     const NewCopy& copy,
-                    Programs& programs,
-                    const Postmaster& postmaster,
                     const Configuration& configuration,
-                    Timelines& timelines,
-                    Logger log)
-      : options_(options),
-        places_(places),
-        data_(data),
-        copy_(copy),
-        programs_(programs),
-        postmaster_(postmaster),
-        configuration_(configuration),
-        timelines_(timelines),
-        log_(std::move(log)) {}
+                    Timelines& timelines)
+      : Part(context), copy_(copy), configuration_(configuration), timelines_(timelines) {}
 
   // Sets NodeView::data_dir. Also corrects a mode of the directory that PostgreSQL would refuse.
   void look(NodeView& view);
@@ -49,15 +32,9 @@ class DirectoryObserver {
   void look_at_notes(NodeView& view);
 
  private:
-  const PgOptions& options_;
-  const Places& places_;
-  const DataDirectory& data_;
   const NewCopy& copy_;
-  Programs& programs_;
-  const Postmaster& postmaster_;
   const Configuration& configuration_;
   Timelines& timelines_;
-  Logger log_;
 };
 
 }  // namespace spilo::pg

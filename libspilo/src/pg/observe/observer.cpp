@@ -218,8 +218,8 @@ void Observer::look_at_address(NodeView& view, const PostmasterFile& file) const
   auto hosts = listen_addresses_of(places_.data_dir());
   const auto* change = view.pending_restart_reason.find("listen_addresses");
   if (hosts.empty() && view.running() && view.problem.empty())
-    hosts = change != nullptr ? change->get_string("old_value") : local_.listen;
-  view.former_url = former_url(local_, hosts, file.port);
+    hosts = change != nullptr ? change->get_string("old_value") : context_.local.listen;
+  view.former_url = former_url(context_.local, hosts, file.port);
 }
 
 boost::asio::awaitable<std::optional<Observer::Contact>> Observer::look_at_server(

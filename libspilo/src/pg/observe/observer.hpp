@@ -3,16 +3,13 @@
 
 #include <optional>
 #include <string>
-#include <utility>
 
-#include "base/background.hpp"
 #include "model/node_view.hpp"
 #include "observe/directory_observer.hpp"
 #include "observe/replay_watch.hpp"
+#include "pg/part.hpp"
 #include "routers/router_access.hpp"
 #include "server/blocked_replay.hpp"
-#include "server/local_session.hpp"
-#include "server/postmaster.hpp"
 #include "server/silent_readers.hpp"
 #include "server/sync_commits.hpp"
 #include "settings/configuration.hpp"
@@ -25,7 +22,7 @@
 
 namespace spilo::pg {
 
-class Observer {
+class Observer : Part {
  public:
   // A postmaster that runs.
   struct Contact {
@@ -39,15 +36,9 @@ class Observer {
     Lsn log_end{};          // log_end() when the replay ended
   };
 
-  Observer(const PgOptions& options,
-           const PgOptions& local,
-           const DynamicConfig& dynamic,
+  Observer(const Context& context,
            const bool& task_running,
-           const Places& places,
-           const Programs& programs,
            DirectoryObserver& directory,
-           Postmaster& postmaster,
-           LocalSession& session,
            Configuration& configuration,
            SyncCommits& sync_commits,
            Timelines& timelines,
@@ -56,19 +47,10 @@ class Observer {
            BlockedReplay& blocked_replay,
            RouterAccess& router_access,
            ReplayWatch& replay,
-           PendingRestart& pending,
-           Clock& clock,
-           Background& background,
-           Logger log)
-      : options_(options),
-        local_(local),
-        dynamic_(dynamic),
+           PendingRestart& pending)
+      : Part(context),
         task_running_(task_running),
-        places_(places),
-        programs_(programs),
         directory_(directory),
-        postmaster_(postmaster),
-        session_(session),
         configuration_(configuration),
         sync_commits_(sync_commits),
         timelines_(timelines),
@@ -77,10 +59,7 @@ class Observer {
         blocked_replay_(blocked_replay),
         router_access_(router_access),
         replay_(replay),
-        pending_(pending),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)) {}
+        pending_(pending) {}
 
   // The steps of an observation. If the data can't be used, look_for_server() replaces the next two.
   void look_for_server(NodeView& view);
@@ -149,15 +128,8 @@ class Observer {
   void take_settings(const Rows& rows, NodeView& view, bool with_settings);
   void look_at_file(const std::string& file, NodeView& view);
 
-  const PgOptions& options_;
-  const PgOptions& local_;
-  const DynamicConfig& dynamic_;
   const bool& task_running_;
-  const Places& places_;
-  const Programs& programs_;
   DirectoryObserver& directory_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
   Configuration& configuration_;
   SyncCommits& sync_commits_;
   Timelines& timelines_;
@@ -167,11 +139,8 @@ class Observer {
   RouterAccess& router_access_;
   ReplayWatch& replay_;
   PendingRestart& pending_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
 
-  ArchiveHealth archive_health_{session_, clock_, background_, log_};
+  ArchiveHealth archive_health_{context_};
   LostSlots lost_slots_{log_};
   RepeatedCalls archive_calls_;  // of a standby that accepts no connections
 

@@ -1,11 +1,11 @@
 // Runs pg_rewind on the data directory.
 #pragma once
 
-#include <functional>
 #include <string>
 #include <string_view>
 
 #include "ha/task.hpp"
+#include "pg/part.hpp"
 #include "rejoin/kept_files.hpp"
 #include "settings/configuration.hpp"
 #include "upstream/upstream_log.hpp"
@@ -13,33 +13,20 @@
 
 namespace spilo::pg {
 
-class Rewinder {
+class Rewinder : Part {
  public:
-  // `say`: is called with the progress of long steps.
-  Rewinder(const PgOptions& options,
-           Places& places,
-           DataDirectory& data,
+  Rewinder(const Context& context,
            KeptFiles& kept_files,
-           const Programs& programs,
            const OtherServers& others,
            const OwnLog& own_log,
            UpstreamLog& upstream_log,
-           Configuration& configuration,
-           Clock& clock,
-           Logger log,
-           std::function<void(std::string)> say)
-      : options_(options),
-        places_(places),
-        data_(data),
+           Configuration& configuration)
+      : Part(context),
         kept_files_(kept_files),
-        programs_(programs),
         others_(others),
         own_log_(own_log),
         upstream_log_(upstream_log),
-        configuration_(configuration),
-        clock_(clock),
-        log_(std::move(log)),
-        say_(std::move(say)) {}
+        configuration_(configuration) {}
 
   // Begins with a dry run. If a privilege or WAL is missing, or the upstream can't be reached, the
   // dry run fails, and no file was changed. After the dry run, a marker records that the data
@@ -58,18 +45,11 @@ class Rewinder {
   // Why pg_rewind could leave a wrong outcome of a transaction. Empty: it can't. `dry_run`: its output.
   Async<std::string> why_hints_may_remain(std::string_view dry_run);
 
-  const PgOptions& options_;
-  Places& places_;
-  DataDirectory& data_;
   KeptFiles& kept_files_;
-  const Programs& programs_;
   const OtherServers& others_;
   const OwnLog& own_log_;
   UpstreamLog& upstream_log_;
   Configuration& configuration_;
-  Clock& clock_;
-  Logger log_;
-  std::function<void(std::string)> say_;
 };
 
 }  // namespace spilo::pg

@@ -9,9 +9,8 @@
 #include <utility>
 
 #include "ha/task.hpp"
-#include "model/dynamic_config.hpp"
 #include "model/hold_times.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
@@ -21,13 +20,8 @@ namespace spilo::pg {
 // then keep running: the task was cancelled, or HoldMode::no_terminate has called the stop off.
 class Hold {
  public:
-  struct Server {
-    const PgOptions& options;
-    const DynamicConfig& dynamic;
+  struct Server : Context {
     const TimePoint& may_write_until;
-    LocalSession& session;
-    Clock& clock;
-    Logger log;
     std::function<void(std::string)> announce;  // gets each step; can be empty
   };
 

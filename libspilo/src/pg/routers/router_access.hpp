@@ -4,29 +4,16 @@
 
 #include <memory>
 #include <string>
-#include <utility>
 
-#include "base/background.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
 struct RouterRole;
 
-class RouterAccess {
+class RouterAccess : Part {
  public:
-  RouterAccess(const PgOptions& options,
-               Postmaster& postmaster,
-               LocalSession& session,
-               Clock& clock,
-               Background& background,
-               Logger log)
-      : options_(options),
-        postmaster_(postmaster),
-        session_(session),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // Call this for each observation of the leader's primary. The work runs in the background: once for
   // each postmaster and each reload, and again after a failure.
@@ -42,12 +29,6 @@ class RouterAccess {
   Async<std::unique_ptr<Connection>> connect(std::string database);
   TimePoint deadline() const;
 
-  const PgOptions& options_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
   pid_t checked_server_ = 0;
   TimePoint retry_at_ = TimePoint::max();
   bool running_ = false;

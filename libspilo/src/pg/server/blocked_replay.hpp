@@ -3,25 +3,14 @@
 
 #include <set>
 #include <string>
-#include <utility>
 
-#include "server/local_session.hpp"
-#include "server/postmaster.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
-class BlockedReplay {
+class BlockedReplay : Part {
  public:
-  BlockedReplay(const PgOptions& options,
-                Postmaster& postmaster,
-                LocalSession& session,
-                Clock& clock,
-                Logger log)
-      : options_(options),
-        postmaster_(postmaster),
-        session_(session),
-        clock_(clock),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // These two return true if something held up the replay.
   Async<bool> end_blocking_sessions(Connection* connection, TimePoint deadline);
@@ -32,11 +21,6 @@ class BlockedReplay {
   void end_sessions_unasked(pid_t server);
 
  private:
-  const PgOptions& options_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
-  Clock& clock_;
-  Logger log_;
   std::set<std::string> ended_sessions_;  // process ids that were logged
 };
 

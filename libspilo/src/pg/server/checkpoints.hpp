@@ -1,27 +1,16 @@
 // Runs CHECKPOINT on the local server.
 #pragma once
 
-#include "base/background.hpp"
-#include "server/local_session.hpp"
-#include "server/postmaster.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
 // Time limit for a checkpoint. It is long, because a checkpoint only slows down the disk.
 constexpr Duration checkpoint_limit = std::chrono::minutes(10);
 
-class Checkpoints {
+class Checkpoints : Part {
  public:
-  Checkpoints(Postmaster& postmaster,
-              LocalSession& session,
-              Clock& clock,
-              Background& background,
-              Logger log)
-      : postmaster_(postmaster),
-        session_(session),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // Clients change pages during a long checkpoint. `while_shorter` writes these pages, too: it repeats
   // the checkpoint for as long as each one takes less than half the time of the previous one.
@@ -35,11 +24,6 @@ class Checkpoints {
  private:
   Async<void> run_in_background(std::string why);
 
-  Postmaster& postmaster_;
-  LocalSession& session_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
   bool running_ = false;
 };
 

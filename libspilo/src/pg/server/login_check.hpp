@@ -6,23 +6,15 @@
 #include <string>
 
 #include "model/node_view.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 #include "server/server_log.hpp"
 
 namespace spilo::pg {
 
-class LoginCheck {
+class LoginCheck : Part {
  public:
-  LoginCheck(const LocalSession& session,
-             const ServerLog& server_log,
-             Clock& clock,
-             Background& background,
-             Logger log)
-      : session_(session),
-        server_log_(server_log),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)) {}
+  LoginCheck(const Context& context, const ServerLog& server_log)
+      : Part(context), server_log_(server_log) {}
 
   // Starts a login in the background if one is due. `view` is of a server that runs.
   void start_if_due(const NodeView& view, const PostmasterFile& file);
@@ -44,11 +36,7 @@ class LoginCheck {
   bool is_due(const NodeView& view);
   Async<void> check(PostmasterFile file);
 
-  const LocalSession& session_;
   const ServerLog& server_log_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
   State state_;
 };
 

@@ -74,7 +74,7 @@ Async<RunningWork> WorkCheck::running_work(TimePoint deadline) {
 Async<std::string> WorkCheck::check(Spares spares) {
   auto deadline = server_.clock.now() +
                   (spares == Spares::nothing ? Duration(500ms) : server_.options.answer_limit);
-  if (!postmaster_.is_standby())
+  if (!server_.postmaster.is_standby())
     deadline = std::min<TimePoint>(deadline, server_.may_write_until - 500ms);
   if (deadline <= server_.clock.now()) co_return std::string();
 

@@ -8,8 +8,7 @@ namespace spilo::pg {
 
 class WorkCheck {
  public:
-  WorkCheck(const Hold::Server& server, const Postmaster& postmaster)
-      : server_(server), postmaster_(postmaster) {}
+  explicit WorkCheck(const Hold::Server& server) : server_(server) {}
 
   Async<RunningWork> running_work(TimePoint deadline);
   // See PgController::check_work().
@@ -21,7 +20,6 @@ class WorkCheck {
 
  private:
   const Hold::Server& server_;
-  const Postmaster& postmaster_;
 };
 
 }  // namespace spilo::pg

@@ -28,21 +28,14 @@
 #include <string_view>
 #include <vector>
 
-#include "datadir/places.hpp"
 #include "model/sync_names.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
-class SilentReaders {
+class SilentReaders : Part {
  public:
-  SilentReaders(
-      const Places& places, Postmaster& postmaster, LocalSession& session, Clock& clock, Logger log)
-      : places_(places),
-        postmaster_(postmaster),
-        session_(session),
-        clock_(clock),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // Describes a shutdown, to decide which readers the server must wait for.
   struct Stop {
@@ -83,11 +76,6 @@ class SilentReaders {
   // silent or only slow. `shut_down`: the shutdown checkpoint is written.
   bool look(bool shut_down);
 
-  const Places& places_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
-  Clock& clock_;
-  Logger log_;
   bool any_may_end_ = false;
   bool starts_again_ = false;
   bool stopping_ = false;  // the server was told to stop

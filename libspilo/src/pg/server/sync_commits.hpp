@@ -4,29 +4,16 @@
 #include <optional>
 #include <string>
 
+#include "pg/part.hpp"
 #include "server/checkpoints.hpp"
 #include "settings/configuration.hpp"
 
 namespace spilo::pg {
 
-class SyncCommits {
+class SyncCommits : Part {
  public:
-  SyncCommits(const DynamicConfig& dynamic,
-              const Places& places,
-              const Programs& programs,
-              Postmaster& postmaster,
-              LocalSession& session,
-              Checkpoints& checkpoints,
-              Configuration& configuration,
-              Clock& clock)
-      : dynamic_(dynamic),
-        places_(places),
-        programs_(programs),
-        postmaster_(postmaster),
-        session_(session),
-        checkpoints_(checkpoints),
-        configuration_(configuration),
-        clock_(clock) {}
+  SyncCommits(const Context& context, Checkpoints& checkpoints, Configuration& configuration)
+      : Part(context), checkpoints_(checkpoints), configuration_(configuration) {}
 
   // Returns when all commits of the running server wait for the standbys in `names`. `following`:
   // the upstream of this server; empty on a primary.
@@ -56,14 +43,8 @@ class SyncCommits {
   Async<void> wait_until_they_count(std::string names, bool waited_already, TimePoint deadline);
   Async<void> write_some_wal(TimePoint deadline);
 
-  const DynamicConfig& dynamic_;
-  const Places& places_;
-  const Programs& programs_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
   Checkpoints& checkpoints_;
   Configuration& configuration_;
-  Clock& clock_;
   bool standby_needs_names_ = false;  // a standby could not show that commits would wait
   bool commits_wait_ = false;         // all processes of the server know that commits must wait
   // Commits should wait for no standby any more, but perhaps the checkpointer does not know it yet.

@@ -84,29 +84,11 @@ std::string first_hba(const PgOptions& options) {
 
 }  // namespace
 
-Configuration::Configuration(const PgOptions& options,
-                             const DynamicConfig& dynamic,
-                             const Places& places,
-                             const DataDirectory& data,
-                             const Programs& programs,
-                             Postmaster& postmaster,
-                             LocalSession& session,
-                             Clock& clock,
-                             Background& background,
-                             Logger log)
-    : options_(options),
-      dynamic_(dynamic),
-      places_(places),
-      data_(data),
-      programs_(programs),
-      postmaster_(postmaster),
-      session_(session),
-      clock_(clock),
-      background_(background),
-      log_(log),
-      config_dir_(options.config_dir.empty() ? places.given_data_dir() : options.config_dir),
-      accepted_(places.data_dir()),
-      refusals_(log) {}
+Configuration::Configuration(const Context& context)
+    : Part(context),
+      config_dir_(options_.config_dir.empty() ? places_.given_data_dir() : options_.config_dir),
+      accepted_(places_.data_dir()),
+      refusals_(log_) {}
 
 void Configuration::apply(std::string_view role) {
   settings_ = effective_settings(options_, dynamic_, programs_.major(), role);

@@ -9,10 +9,8 @@
 #include <vector>
 
 #include "base/disk_writer.hpp"
-#include "base/programs.hpp"
-#include "datadir/data_directory.hpp"
 #include "model/sync_names.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 #include "settings/accepted_files.hpp"
 #include "settings/consumer_settings.hpp"
 #include "settings/recovery_target.hpp"
@@ -23,19 +21,9 @@ namespace spilo::pg {
 constexpr const char* sync_parameter = "synchronous_standby_names";
 constexpr const char* dynamic_config_file = "/patroni.dynamic.json";  // in a data directory
 
-class Configuration {
+class Configuration : Part {
  public:
-  // `dynamic`: the configuration of the cluster, which is already merged into `options`.
-  Configuration(const PgOptions& options,
-                const DynamicConfig& dynamic,
-                const Places& places,
-                const DataDirectory& data,
-                const Programs& programs,
-                Postmaster& postmaster,
-                LocalSession& session,
-                Clock& clock,
-                Background& background,
-                Logger log);
+  explicit Configuration(const Context& context);
 
   // ---- configuration.cpp ----
   // Computes PostgreSQL's settings for this role. A standby leader keeps its restore_command after
@@ -158,21 +146,11 @@ class Configuration {
                                      const Result<Rows>& answer);
   std::vector<std::string> files_set_aside() const;
 
-  const PgOptions& options_;
-  const DynamicConfig& dynamic_;
-  const Places& places_;
-  const DataDirectory& data_;
-  const Programs& programs_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
-  Clock& clock_;
-  Background& background_;
   DiskWriter writer_{clock_, background_};
-  Logger log_;
 
   std::string config_dir_;
   Settings settings_;
-  RecoveryTarget target_{options_, places_, settings_, postmaster_};
+  RecoveryTarget target_{context_, settings_};
   std::vector<std::string> told_warnings_;  // about `settings_`: each is logged once
   std::string site_restore_command_;        // see apply()
   std::string last_site_command_;           // see regain_site_restore_command()

@@ -10,20 +10,16 @@
 #include <string_view>
 #include <vector>
 
-#include "datadir/places.hpp"
 #include "model/node_view.hpp"
-#include "server/postmaster.hpp"
+#include "pg/part.hpp"
 #include "settings/settings.hpp"
 
 namespace spilo::pg {
 
-class RecoveryTarget {
+class RecoveryTarget : Part {
  public:
-  RecoveryTarget(const PgOptions& options,
-                 const Places& places,
-                 const Settings& settings,
-                 Postmaster& postmaster)
-      : options_(options), places_(places), settings_(settings), postmaster_(postmaster) {}
+  RecoveryTarget(const Context& context, const Settings& settings)
+      : Part(context), settings_(settings) {}
 
   // Whether a target in postgresql.auto.conf is an operator's. In a new base backup and after
   // pg_rewind, that file is another server's, or a restore tool has written the target.
@@ -44,10 +40,7 @@ class RecoveryTarget {
   std::vector<Assignment> configured() const;
   std::vector<Assignment> of_server() const;
 
-  const PgOptions& options_;
-  const Places& places_;
   const Settings& settings_;
-  Postmaster& postmaster_;
 };
 
 }  // namespace spilo::pg

@@ -4,26 +4,20 @@
 #include <optional>
 
 #include "ha/task.hpp"
+#include "pg/part.hpp"
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/own_log.hpp"
 
 namespace spilo::pg {
 
-class GivingWay {
+class GivingWay : Part {
  public:
-  GivingWay(const PgOptions& options,
-            const Places& places,
+  GivingWay(const Context& context,
             OwnLog& own_log,
             const OtherServers& others,
-            UpstreamLog& upstream_log,
-            Clock& clock)
-      : options_(options),
-        places_(places),
-        own_log_(own_log),
-        others_(others),
-        upstream_log_(upstream_log),
-        clock_(clock) {}
+            UpstreamLog& upstream_log)
+      : Part(context), own_log_(own_log), others_(others), upstream_log_(upstream_log) {}
 
   // Returns how this cluster can follow the external server. If the result is `stands_by` or
   // `lags`, this cluster must wait until that server is promoted. If the result is `parted`, that
@@ -41,12 +35,9 @@ class GivingWay {
   // through a proxy.
   Async<bool> is_member(ha::Upstream upstream);
 
-  const PgOptions& options_;
-  const Places& places_;
   OwnLog& own_log_;
   const OtherServers& others_;
   UpstreamLog& upstream_log_;
-  Clock& clock_;
 };
 
 GiveWayFacts give_way_facts(const RejoinFacts& facts);

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "datadir/places.hpp"
+#include "pg/part.hpp"
 #include "settings/settings.hpp"
 #include "upstream/other_servers.hpp"
 
@@ -27,21 +27,11 @@ struct SlotCopy {
 // Zero: the file of a slot can't be read.
 Lsn with_saved_slots(const std::string& data_dir, Lsn oldest);
 
-class SlotFiles {
+class SlotFiles : Part {
  public:
   // `settings`: the settings with which the server will start.
-  SlotFiles(const PgOptions& options,
-            const Places& places,
-            const Settings& settings,
-            const OtherServers& others,
-            Clock& clock,
-            Logger log)
-      : options_(options),
-        places_(places),
-        settings_(settings),
-        others_(others),
-        clock_(clock),
-        log_(std::move(log)) {}
+  SlotFiles(const Context& context, const Settings& settings, const OtherServers& others)
+      : Part(context), settings_(settings), others_(others) {}
 
   // Reads the files of these slots from the upstream. Leaves out slots whose reader could not
   // continue on this server.
@@ -66,12 +56,8 @@ class SlotFiles {
   std::vector<Assignment> raised_parameters() const;
 
  private:
-  const PgOptions& options_;
-  const Places& places_;
   const Settings& settings_;
   const OtherServers& others_;
-  Clock& clock_;
-  Logger log_;
 };
 
 }  // namespace spilo::pg

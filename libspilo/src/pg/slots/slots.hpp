@@ -6,34 +6,14 @@
 #include <string>
 #include <vector>
 
-#include "base/programs.hpp"
-#include "datadir/places.hpp"
-#include "model/dynamic_config.hpp"
 #include "model/slot_plan.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
-class Slots {
+class Slots : Part {
  public:
-  Slots(const PgOptions& options,
-        const DynamicConfig& dynamic,
-        const Places& places,
-        const Programs& programs,
-        Postmaster& postmaster,
-        LocalSession& session,
-        Clock& clock,
-        Background& background,
-        Logger log)
-      : options_(options),
-        dynamic_(dynamic),
-        places_(places),
-        programs_(programs),
-        postmaster_(postmaster),
-        session_(session),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // Creates, drops and advances slots according to `plan`. If the change of one slot fails, the
   // others are still changed.
@@ -55,15 +35,6 @@ class Slots {
   Async<void> drop_logical(SlotPlan plan, TimePoint deadline);
   Async<void> end_sessions();
 
-  const PgOptions& options_;
-  const DynamicConfig& dynamic_;
-  const Places& places_;
-  const Programs& programs_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
   bool moving_ = false;
   std::set<std::string> interrupted_;  // set_failover() has disconnected their consumers in vain
   // For each logical slot: the last configured database that the slot was in, or else

@@ -10,26 +10,16 @@
 #include <string>
 #include <vector>
 
-#include "model/dynamic_config.hpp"
 #include "model/node_view.hpp"
+#include "pg/part.hpp"
 #include "runtime/pause.hpp"
-#include "server/local_session.hpp"
 #include "survey/requirements.hpp"
 
 namespace spilo::pg {
 
-class Fitness {
+class Fitness : Part {
  public:
-  Fitness(const DynamicConfig& dynamic,
-          const LocalSession& session,
-          Clock& clock,
-          Background& background,
-          Logger log)
-      : dynamic_(dynamic),
-        session_(session),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // Starts a round if one is due. `view` is of a server that has answered. `loaded_at`: when that
   // server last read its configuration files.
@@ -65,12 +55,6 @@ class Fitness {
   Database* next_database(int visits);
   boost::asio::awaitable<void> conclude();
   std::string incompleteness(TimePoint asked_at) const;
-
-  const DynamicConfig& dynamic_;
-  const LocalSession& session_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
 
   PostmasterFile server_;
   ConnectParams login_;

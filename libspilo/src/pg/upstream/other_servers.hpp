@@ -4,13 +4,11 @@
 #include <string>
 #include <vector>
 
-#include "base/programs.hpp"
-#include "datadir/places.hpp"
 #include "ha/task.hpp"
 #include "pg/base/command.hpp"
 #include "pg/base/connection.hpp"
+#include "pg/part.hpp"
 #include "pg/rejoin/rejoin.hpp"
-#include "spilo/core/log.hpp"
 
 namespace spilo::pg {
 
@@ -27,18 +25,9 @@ struct UpstreamState {
       refusing;  // conn_url of each other host of the list that has refused the login
 };
 
-class OtherServers {
+class OtherServers : Part {
  public:
-  OtherServers(const PgOptions& options,
-               const Places& places,
-               const Programs& programs,
-               Clock& clock,
-               Logger log)
-      : options_(options),
-        places_(places),
-        programs_(programs),
-        clock_(clock),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // Returns the parameters of a connection to `upstream`, with one of the agent's accounts.
   ConnectParams params_for(const ha::Upstream& upstream, const Credentials& account) const;
@@ -91,12 +80,6 @@ class OtherServers {
   Async<std::unique_ptr<Connection>> open_one_of(ConnectParams params, TimePoint deadline) const;
   Async<std::unique_ptr<Connection>> open_to_primary(ConnectParams params,
                                                      TimePoint deadline) const;
-
-  const PgOptions& options_;
-  const Places& places_;
-  const Programs& programs_;
-  Clock& clock_;
-  Logger log_;
 };
 
 }  // namespace spilo::pg

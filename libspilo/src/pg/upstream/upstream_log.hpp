@@ -5,18 +5,15 @@
 #include <string>
 
 #include "pg/datadir/control_file.hpp"
+#include "pg/part.hpp"
 #include "upstream/other_servers.hpp"
 
 namespace spilo::pg {
 
-class UpstreamLog {
+class UpstreamLog : Part {
  public:
-  UpstreamLog(const PgOptions& options,
-              const Places& places,
-              const OtherServers& others,
-              Clock& clock,
-              Logger log)
-      : options_(options), places_(places), others_(others), clock_(clock), log_(std::move(log)) {}
+  UpstreamLog(const Context& context, const OtherServers& others)
+      : Part(context), others_(others) {}
 
   // True if the upstream's WAL has our last checkpoint record. This record contains its time and
   // the position of the record before it. So another server's WAL can't have the same record by
@@ -50,11 +47,7 @@ class UpstreamLog {
                                 std::uint64_t offset,
                                 std::uint64_t length);
 
-  const PgOptions& options_;
-  const Places& places_;
   const OtherServers& others_;
-  Clock& clock_;
-  Logger log_;
 };
 
 }  // namespace spilo::pg

@@ -7,7 +7,6 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "base/disk_writer.hpp"
@@ -15,6 +14,7 @@
 #include "ha/effect.hpp"
 #include "model/cluster_view.hpp"
 #include "model/node_view.hpp"
+#include "pg/part.hpp"
 #include "server/checkpoints.hpp"
 #include "settings/configuration.hpp"
 #include "upstream/other_servers.hpp"
@@ -23,30 +23,24 @@
 
 namespace spilo::pg {
 
-class Archive {
+class Archive : Part {
  public:
   static constexpr Duration question_limit = std::chrono::seconds(10);
 
-  Archive(const PgOptions& options,
-          const DynamicConfig& dynamic,
+  Archive(const Context& context,
           const Configuration& configuration,
           OtherServers& others,
           TimelineMarks& marks,
           UnarchivedWal& unarchived_wal,
           Checkpoints& checkpoints,
-          DiskWriter& writer,
-          Clock& clock,
-          Logger log)
-      : options_(options),
-        dynamic_(dynamic),
+          DiskWriter& writer)
+      : Part(context),
         configuration_(configuration),
         others_(others),
         marks_(marks),
         unarchived_wal_(unarchived_wal),
         checkpoints_(checkpoints),
-        writer_(writer),
-        clock_(clock),
-        log_(std::move(log)) {}
+        writer_(writer) {}
 
   // Questions to the archive. Each of them updates hangs().
   Async<std::unique_ptr<std::istream>> open(std::string file, Duration limit);
@@ -85,16 +79,12 @@ class Archive {
  private:
   std::string own_wal_first_path() const;
 
-  const PgOptions& options_;
-  const DynamicConfig& dynamic_;
   const Configuration& configuration_;
   OtherServers& others_;
   TimelineMarks& marks_;
   UnarchivedWal& unarchived_wal_;
   Checkpoints& checkpoints_;
   DiskWriter& writer_;
-  Clock& clock_;
-  Logger log_;
 
   bool hangs_ = false;
   bool refused_ = false;

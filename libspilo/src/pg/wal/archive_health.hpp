@@ -5,16 +5,14 @@
 
 #include <string>
 
-#include "base/background.hpp"
 #include "model/node_view.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
-class ArchiveHealth {
+class ArchiveHealth : Part {
  public:
-  ArchiveHealth(LocalSession& session, Clock& clock, Background& background, Logger log)
-      : session_(session), clock_(clock), background_(background), log_(std::move(log)) {}
+  using Part::Part;
 
   // Returns NodeView::archive_problem for a server whose archive_mode applies to its role. The query
   // runs in the background, because it lists a directory on the disk of the WAL.
@@ -28,10 +26,6 @@ class ArchiveHealth {
   Async<void> ask(pid_t postmaster);
   Async<void> switch_if_at(Lsn position);
 
-  LocalSession& session_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
   TimePoint next_query_{};
   std::string problem_;
   TimelineId checked_{};  // by end_shared_segment()

@@ -5,29 +5,16 @@
 #include <string>
 #include <vector>
 
-#include "base/programs.hpp"
-#include "datadir/places.hpp"
 #include "pg/base/command.hpp"
 #include "pg/datadir/control_file.hpp"
+#include "pg/part.hpp"
 #include "pg/site/give_way.hpp"
-#include "server/local_session.hpp"
 
 namespace spilo::pg {
 
-class OwnLog {
+class OwnLog : Part {
  public:
-  OwnLog(const Places& places,
-         const Programs& programs,
-         Postmaster& postmaster,
-         LocalSession& session,
-         Clock& clock,
-         Logger log)
-      : places_(places),
-        programs_(programs),
-        postmaster_(postmaster),
-        session_(session),
-        clock_(clock),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // The local server's timeline with its history, and the end of its WAL. An Error if the server is
   // a standby or did not shut down cleanly.
@@ -81,13 +68,6 @@ class OwnLog {
   // A call of pg_waldump. Without `end`, it reads to the end of the timeline's WAL.
   Command wal_dump(const ControlData& control, LogPosition start, Lsn end = {}) const;
   std::vector<TimelineEnd> history_of(TimelineId timeline) const;  // empty if it can't be read
-
-  const Places& places_;
-  const Programs& programs_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
-  Clock& clock_;
-  Logger log_;
 };
 
 }  // namespace spilo::pg

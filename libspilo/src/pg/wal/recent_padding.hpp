@@ -6,18 +6,15 @@
 #include <map>
 #include <string>
 
-#include "base/background.hpp"
 #include "base/disk_work.hpp"
-#include "datadir/places.hpp"
 #include "model/node_view.hpp"
-#include "spilo/ports/clock.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
-class RecentPadding {
+class RecentPadding : Part {
  public:
-  RecentPadding(const Places& places, Clock& clock, Background& background)
-      : places_(places), clock_(clock), background_(background) {}
+  using Part::Part;
 
   // If the disk is slow, only a later view gets the padding of the newest segments.
   boost::asio::awaitable<void> add_to(NodeView* view, TimePoint deadline);
@@ -37,9 +34,6 @@ class RecentPadding {
   void examine_new_segments(const NodeView& view);
   void take_result();
 
-  const Places& places_;
-  Clock& clock_;
-  Background& background_;
   Examined known_;
   DiskWork work_;  // null: no segment is being examined
   std::future<Examined> result_;

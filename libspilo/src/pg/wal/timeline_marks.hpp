@@ -21,6 +21,7 @@
 #include <functional>
 
 #include "base/disk_writer.hpp"
+#include "pg/part.hpp"
 #include "pg/rejoin/rejoin.hpp"
 #include "wal/timelines.hpp"
 
@@ -30,24 +31,10 @@ namespace spilo::pg {
 // refuses every restore.
 inline constexpr std::string_view timeline_mark_text = "1\t0/1\ttaken: spilo\n";
 
-class TimelineMarks {
+class TimelineMarks : Part {
  public:
-  TimelineMarks(const Places& places,
-                Postmaster& postmaster,
-                LocalSession& session,
-                const Timelines& timelines,
-                DiskWriter& writer,
-                Clock& clock,
-                Background& background,
-                Logger log)
-      : places_(places),
-        postmaster_(postmaster),
-        session_(session),
-        timelines_(timelines),
-        writer_(writer),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)) {}
+  TimelineMarks(const Context& context, const Timelines& timelines, DiskWriter& writer)
+      : Part(context), timelines_(timelines), writer_(writer) {}
 
   // Writes a mark for each unused number below `first_free`.
   Async<void> take_lower(TimelineId first_free, TimePoint deadline);
@@ -99,14 +86,8 @@ class TimelineMarks {
   Result<std::vector<NewFile>> marks_below(TimelineId first_free) const;
   Async<void> archive(IsArchived is_archived);
 
-  const Places& places_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
   const Timelines& timelines_;
   DiskWriter& writer_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
   NewFile history_{};     // the history file that keep_history() has read last
   pid_t offered_by_ = 0;  // the primary that has offered its marks to the archive
   pid_t clean_ = 0;       // the standby that has no marks of a cancelled promotion

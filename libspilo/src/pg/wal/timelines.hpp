@@ -6,16 +6,14 @@
 #include <optional>
 #include <vector>
 
-#include "datadir/places.hpp"
 #include "model/node_view.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
-class Timelines {
+class Timelines : Part {
  public:
-  Timelines(const Places& places, Postmaster& postmaster, LocalSession& session, Clock& clock)
-      : places_(places), postmaster_(postmaster), session_(session), clock_(clock) {}
+  using Part::Part;
 
   // Remembers the timeline in `view`, which the standby has reported.
   void note(const NodeView& view);
@@ -30,10 +28,6 @@ class Timelines {
   const std::vector<HistoryLine>& history(TimelineId line);
 
  private:
-  const Places& places_;
-  Postmaster& postmaster_;
-  LocalSession& session_;
-  Clock& clock_;
   TimelineId replayed_{};  // of a standby, as last known
   Lsn at_{};               // the position at which it was known
   pid_t of_ = 0;           // the postmaster that it belongs to

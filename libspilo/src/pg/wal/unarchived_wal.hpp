@@ -1,12 +1,12 @@
 // Archives the WAL that a former primary had not archived yet.
 #pragma once
 
-#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "model/node_view.hpp"
+#include "pg/part.hpp"
 #include "settings/configuration.hpp"
 
 namespace spilo::pg {
@@ -15,23 +15,10 @@ namespace spilo::pg {
 // UnarchivedWal::archive().
 std::vector<std::string> waiting_files(const std::string& directory, const std::string& foreign);
 
-class UnarchivedWal {
+class UnarchivedWal : Part {
  public:
-  // `say`: is called with the progress.
-  UnarchivedWal(const Places& places,
-                const Programs& programs,
-                const Configuration& configuration,
-                Clock& clock,
-                Background& background,
-                Logger log,
-                std::function<void(std::string)> say)
-      : places_(places),
-        programs_(programs),
-        configuration_(configuration),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)),
-        say_(std::move(say)) {}
+  UnarchivedWal(const Context& context, const Configuration& configuration)
+      : Part(context), configuration_(configuration) {}
 
   // Runs archive_command for each of these files. The server must be down. `foreign`: the first
   // segment that differs from the cluster's WAL. Empty: there is none. If the archive does not take
@@ -58,16 +45,10 @@ class UnarchivedWal {
   Async<void> keep_of_standby(std::vector<std::string> files);
   Async<void> archive_kept();
 
-  const Places& places_;
-  const Programs& programs_;
   const Configuration& configuration_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
   TimePoint next_attempt_{};  // of archive_kept()
   bool keeps_ = false;        // keep_of_standby() runs
   int looked_at_ = 0;         // the postmaster whose files look_at_standby() has checked
-  std::function<void(std::string)> say_;
 };
 
 }  // namespace spilo::pg

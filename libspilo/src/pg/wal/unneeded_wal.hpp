@@ -8,10 +8,8 @@
 #include <set>
 #include <string>
 
-#include "base/background.hpp"
-#include "datadir/places.hpp"
 #include "model/node_view.hpp"
-#include "server/local_session.hpp"
+#include "pg/part.hpp"
 
 namespace spilo::pg {
 
@@ -19,15 +17,9 @@ namespace spilo::pg {
 // number. `archives`: a segment must be marked as archived.
 int remove_segments_before(const std::string& directory, const std::string& first, bool archives);
 
-class UnneededWal {
+class UnneededWal : Part {
  public:
-  UnneededWal(
-      const Places& places, LocalSession& session, Clock& clock, Background& background, Logger log)
-      : places_(places),
-        session_(session),
-        clock_(clock),
-        background_(background),
-        log_(std::move(log)) {}
+  using Part::Part;
 
   // Call this for each answer of the server, to find out that a logical slot was dropped.
   void note(const NodeView& view);
@@ -38,11 +30,6 @@ class UnneededWal {
  private:
   Async<void> remove(int version);
 
-  const Places& places_;
-  LocalSession& session_;
-  Clock& clock_;
-  Background& background_;
-  Logger log_;
   TimePoint next_look_{};
   std::set<std::string> logical_slots_;  // of the last answer
   std::optional<Lsn> dropped_at_;        // NodeView::redo when one of them was gone
