@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-METHOD_LIMIT = 140  # PgController::Impl has fewer methods than this
+METHOD_LIMIT = 115  # PgController::Impl has fewer methods than this
 
 COMMENT_OR_STRING = re.compile(r'"(?:\\.|[^"\\\n])*"|//[^\n]*')
 INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
@@ -16,7 +16,7 @@ def methods_of_impl(header: str) -> list[str]:
     """Returns the name of each method that the struct declares, and of its constructor."""
     body = (
         COMMENT_OR_STRING.sub("", header)
-        .partition("struct PgController::Impl {")[2]
+        .partition("struct PgController::Impl final : Rejoin::Tasks {")[2]
         .partition("\n};")[0]
     )
 

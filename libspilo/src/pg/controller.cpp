@@ -245,7 +245,7 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
       if (task.fences != 0) co_return co_await fence(task);
       co_return co_await follow(task);
     case ha::TaskKind::rejoin:
-      co_return co_await rejoin(task);
+      co_return co_await rejoin.run(task);
     case ha::TaskKind::reload: {
       auto reloaded = co_await reload(task.force);
       if (reloaded.has_error() || !postmaster.live()) co_return reloaded;

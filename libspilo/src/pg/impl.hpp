@@ -40,8 +40,7 @@
 #include "pg/rejoin/rejoin.hpp"
 #include "pg/site/give_way.hpp"
 #include "rejoin/kept_files.hpp"
-#include "rejoin/rewinder.hpp"
-#include "rejoin/standby_report.hpp"
+#include "rejoin/rejoin_task.hpp"
 #include "routers/hold.hpp"
 #include "routers/router_access.hpp"
 #include "server/blocked_replay.hpp"
@@ -84,7 +83,7 @@ struct Launch {
   TimePoint deadline{};
 };
 
-struct PgController::Impl {
+struct PgController::Impl final : Rejoin::Tasks {
   Impl(boost::asio::any_io_executor ex, Clock& c, PgOptions o, Logger l);
 
   // ---- controller.cpp ----
@@ -109,7 +108,7 @@ struct PgController::Impl {
 
   // ---- observe/observe.cpp ----
   Async<NodeView> observe(TimePoint deadline);
-  Async<NodeView> observe_now(TimePoint deadline);
+  Async<NodeView> observe_now(TimePoint deadline) override;
   bool look_at_data(NodeView& view, const Result<void>& ready);
 
   // ---- observe/upkeep.cpp ----
@@ -139,12 +138,12 @@ struct PgController::Impl {
   // Like wait_until_ready(), but starts the server again if it can't load the server module.
   // `instead`: the settings of this start, if they are not the present ones.
   Async<void> finish_start(Launch launch, bool only_replay, Settings* instead = nullptr);
-  Async<void> wait_until_ready(TimePoint deadline, bool only_replay = false);
+  Async<void> wait_until_ready(TimePoint deadline, bool only_replay = false) override;
   Async<void> stop_server(ha::StopMode mode,
                           bool checkpoint_first,
                           Duration timeout,
                           bool starts_again = false,
-                          ha::HoldMode hold_mode = ha::HoldMode::none);
+                          ha::HoldMode hold_mode = ha::HoldMode::none) override;
   boost::asio::awaitable<void> checkpoint_before_stop(bool writes);
   // Call this before a stop. It ends the connections of replicas, and of other readers of the WAL,
   // that no longer respond, because the shutdown would wait for them. `writes`: the server is a
@@ -154,7 +153,7 @@ struct PgController::Impl {
   Async<bool> has_received(Lsn position, TimePoint deadline);
   Async<void> reach_readers(std::vector<SlotCopy> copies);
   Async<void> stop_in_order(ha::Task task);
-  Async<void> restart(ha::Task task);
+  Async<void> restart(ha::Task task) override;
 
   // ---- site/demotion.cpp ----
   Async<void> stop(ha::Task task);
@@ -192,14 +191,15 @@ struct PgController::Impl {
                             TimePoint deadline);
 
   // ---- upstream/upstream.cpp ----
-  Async<Following> following(ha::Upstream upstream, bool answers = true);
+  Async<Following> following(ha::Upstream upstream, bool answers = true) override;
   boost::asio::awaitable<void> ensure_slot(ha::Upstream upstream, std::string slot);
-  Async<void> follow(ha::Task task);
+  Async<void> follow(ha::Task task) override;
   Async<void> load_upstream(ha::Task task, pid_t server);
   Async<void> exclude_left_segments(ha::Upstream upstream);
-  std::optional<Following> followed_now() const;  // also for a server that was adopted
+  std::optional<Following> followed_now() const override;  // also for a server that was adopted
   std::optional<Following> followed_with_present_account() const;
-  bool follows(const ha::Upstream& upstream) const;  // by the last answer of a running standby
+  bool follows(
+      const ha::Upstream& upstream) const override;  // by the last answer of a running standby
 
   // ---- upstream/fence.cpp ----
   Async<void> fence(ha::Task task);
@@ -212,92 +212,24 @@ struct PgController::Impl {
   pid_t fenced_server = 0;
 
   // ---- tasks/start_task.cpp ----
-  Async<void> start(ha::Task task);
+  Async<void> start(ha::Task task) override;
   Async<void> recover_for_standby();
   Async<void> start_standby(ha::Task task,
                             std::optional<Following> wanted,
-                            bool only_replay = false);
+                            bool only_replay = false) override;
   // Starts the server on its present data, as a replica that follows no other server.
-  Async<void> start_alone(ha::Task task);
+  Async<void> start_alone(ha::Task task) override;
   // The same, and returns the reason as an error.
-  Async<void> start_with_own_history(ha::Task task, RejoinDecision decision);
-
-  // ---- rejoin/rejoin_task.cpp ----
-  Async<void> rejoin(ha::Task task);
-  Async<void> rejoin_unchanged(ha::Task task);
-  Async<void> stop_for_rejoin(Duration timeout);
-  Async<void> rejoin_stopped(ha::Task task, const NodeView* live, StreamProblem problem);
-  Async<void> prepare_wal(ha::Task task, const RejoinFacts* facts, RejoinDecision* decision);
-  Async<void> repair(ha::Task task,
-                     RejoinDecision decision,
-                     StreamProblem problem,
-                     bool upstream_answers = true);
-  boost::asio::awaitable<std::vector<SlotCopy>> copy_logical_slots(ha::Upstream upstream);
-  // Archives the WAL of a former primary before it is removed.
-  Async<void> archive_rest(ha::Task task, RejoinDecision decision, StreamProblem problem);
-  // StreamProblem::wal_gone of the last rejoin. A later task that makes a copy reads it, too.
-  bool rejoin_lacked_wal = false;
-
-  // ---- rejoin/running_standby.cpp ----
-  Async<StandbyReport> examine_standby(ha::Task* task);
-  Async<void> fall_back_on_archive(ha::Task task, Error silence);
-  boost::asio::awaitable<bool> needs_restart_for_archive(ha::Task task);
-  // Rejoins without a stop if that is possible.
-  Async<StandbyFate> rejoin_while_running(ha::Task task,
-                                          const NodeView* live,
-                                          StreamProblem problem);
-  Async<StandbyFate> give_way_while_running(ha::Task task,
-                                            const NodeView* live,
-                                            const RejoinFacts* facts,
-                                            StreamProblem problem);
-  Async<StandbyFate> prepare_repair(ha::Task task, const NodeView* live, RejoinDecision decision);
-  bool claim_stop_to_compare(const RejoinFacts& facts);
-  boost::asio::awaitable<bool> must_stop_for_missing_wal(ha::Task task,
-                                                         const NodeView* live,
-                                                         const RejoinFacts* facts,
-                                                         StreamProblem problem);
-  Async<StandbyFate> resume_stream(ha::Task task,
-                                   const NodeView* live,
-                                   const RejoinFacts* facts,
-                                   StreamProblem problem);
-  // Lets the running standby follow another server.
-  Async<StandbyFate> change_upstream(ha::Task task);
-  boost::asio::awaitable<bool> prepare_connection(ha::Upstream upstream);
-  Async<StandbyFate> repair_stream(ha::Task task,
-                                   const NodeView* live,
-                                   const RejoinFacts* facts,
-                                   StreamProblem problem);
-
-  // ---- rejoin/rejoin_facts.cpp ----
-  // `live`: the last answer of the server. The server may have been stopped since.
-  Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live, StreamProblem problem);
-  void add_reported_position(RejoinFacts& facts, const NodeView& live);
-  void add_allowed_repairs(RejoinFacts& facts, const ha::Task& task);
-  void add_state_of_files(RejoinFacts& facts,
-                          const ha::Task& task,
-                          const ControlData& control,
-                          bool answered);
-  boost::asio::awaitable<void> add_end_after_crash(RejoinFacts* facts, ControlData control);
-  Async<void> add_upstream_state(RejoinFacts* facts, ha::Task task, bool answered);
-  boost::asio::awaitable<void> add_external_position(RejoinFacts* facts);
-  Async<void> add_wal_comparison(RejoinFacts* facts,
-                                 ha::Upstream upstream,
-                                 ControlData control,
-                                 bool answered);
-  // Fails if a copy of the external server would lose data that the operator has not given up.
-  Async<void> may_copy_outside(ha::Task task);
-  boost::asio::awaitable<StreamProblem> find_stream_problem(ha::Upstream upstream,
-                                                            const NodeView* live);
-  boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream, Lsn end);
+  Async<void> start_with_own_history(ha::Task task, RejoinDecision decision) override;
 
   // ---- server/crash_recovery.cpp ----
-  Async<void> recover_single_user(bool archive_mode = true);
+  Async<void> recover_single_user(bool archive_mode = true) override;
   Command single_user_server(bool archive_mode);
   Async<void> run_recovery(Command server);
-  Async<void> recover_standby();
+  Async<void> recover_standby() override;
 
   // ---- copy/clone.cpp ----
-  Async<void> clone(ha::Task task);
+  Async<void> clone(ha::Task task) override;
   Async<std::vector<DirectoryMethod>> choose_copy_methods(ha::Task task);
   Async<void> install_copy();
   Async<void> release_shared_memory();
@@ -397,7 +329,6 @@ struct PgController::Impl {
   SlotFiles slot_files{context, configuration.settings(), others};
   OwnLog own_log{context};
   GivingWay giving_way{context, own_log, others, upstream_log};
-  Rewinder rewinder{context, kept_files, others, own_log, upstream_log, configuration};
   UnarchivedWal unarchived_wal{context, configuration};
   UnneededWal unneeded_wal{context};
   NewCluster new_cluster{context, copy};
@@ -428,21 +359,40 @@ struct PgController::Impl {
   Hold::Server for_holds{context, may_write_until, {}};
   WorkCheck work_check{for_holds};
 
-  std::string refused_logins;   // see PgController::note_refused_logins()
-  TimePoint answered_at{};      // when the last observation with an answer of the server began
-  bool refused_start = false;   // the last postmaster ended before it accepted its configuration
-  TimePoint next_blind_stop{};  // the earliest time for claim_stop_to_compare()
+  std::string refused_logins;  // see PgController::note_refused_logins()
+  TimePoint answered_at{};     // when the last observation with an answer of the server began
+  bool refused_start = false;  // the last postmaster ended before it accepted its configuration
 
   // The slot on the external server can't be used now, because the previous leader might still read
   // from it.
   bool without_remote_slot = false;
-  bool slot_was_missing = false;  // the last call of ensure_slot() had to create the slot
-  TimelineId restarted_for{};     // the upstream's timeline at the last restart by resume_stream()
-  pid_t restart_of = 0;           // the postmaster that was to end then
-  bool reload_changed = true;     // the last reload changed files of the server
+  bool slot_was_missing = false;     // the last call of ensure_slot() had to create the slot
+  bool reload_changed = true;        // the last reload changed files of the server
   bool demotion_called_off = false;  // the last task was a demotion that was called off
   bool bootstrapping = false;
   bool remembering = false;
+
+  Rejoin rejoin{context,
+                *this,
+                {writer,
+                 server_log,
+                 configuration,
+                 marks,
+                 others,
+                 upstream_log,
+                 kept_files,
+                 tls_files,
+                 copier,
+                 slot_files,
+                 own_log,
+                 giving_way,
+                 unarchived_wal,
+                 replay,
+                 blocked_replay,
+                 archive,
+                 observer,
+                 without_remote_slot,
+                 slot_was_missing}};
 
   Callbacks callbacks{background.executor(), log};
   std::optional<NewFile> memory_file;  // not written yet

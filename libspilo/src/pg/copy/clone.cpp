@@ -72,7 +72,7 @@ Async<std::vector<DirectoryMethod>> PgController::Impl::choose_copy_methods(ha::
   auto methods = copy_methods(task, local, options, dynamic);
   // Try pg_basebackup first if the last rejoin has not helped. A configured program would probably
   // restore the same backup again, whose next WAL no longer exists.
-  if (rejoin_lacked_wal && replay.lacks_wal_again())
+  if (rejoin.lacked_wal() && replay.lacks_wal_again())
     std::stable_partition(methods.begin(), methods.end(), [](const DirectoryMethod& one) {
       return one.command.empty();
     });

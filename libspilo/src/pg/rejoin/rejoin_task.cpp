@@ -1,11 +1,12 @@
-// The task that brings a server back into its cluster: stops it if necessary, compares its history with
-// the upstream's, and repairs its data.
+#include "rejoin/rejoin_task.hpp"
+
 #include <fmt/format.h>
 
 #include <algorithm>
 
+#include "base/answer_due.hpp"
 #include "base/warn_of.hpp"
-#include "impl.hpp"
+#include "datadir/writers.hpp"
 #include "rejoin/diverged_wal.hpp"
 #include "rejoin/stream_advice.hpp"
 #include "wal/log_end.hpp"
@@ -92,20 +93,20 @@ bool may_destroy_commits(const ha::Task& task,
 
 }  // namespace
 
-Async<void> PgController::Impl::rejoin(ha::Task task) {
+Async<void> Rejoin::run(ha::Task task) {
   // A standby cluster without `host` has no server to compare with. So only `reinit --force` replaces
   // the data of its leader, by a program in create_replica_methods.
   if (task.upstream.conn_url.empty() && task.upstream.remote && task.force && !task.keeps_wal)
-    co_return co_await clone(std::move(task));
+    co_return co_await tasks_.clone(std::move(task));
   if (task.upstream.conn_url.empty())
     co_return Error(errc::invalid_argument, "rejoin needs an upstream");
 
-  rejoin_lacked_wal = false;
-  archive.forget_hang();
+  lacked_wal_ = false;
+  parts_.archive.forget_hang();
   // The first question of a running standby chooses the host. So a lost site delays this task only once.
-  const bool runs_as_standby = postmaster.live() && postmaster.is_standby();
+  const bool runs_as_standby = postmaster_.live() && postmaster_.is_standby();
   if (!runs_as_standby || task.force || task.unchanged)
-    task.upstream = co_await others.choose_host(task.upstream);
+    task.upstream = co_await parts_.others.choose_host(task.upstream);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
   if (task.unchanged) co_return co_await rejoin_unchanged(std::move(task));
   if (task.force && task.upstream.remote) {
@@ -114,8 +115,8 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
   }
 
   StandbyReport standby;
-  if (postmaster.live()) {
-    if (postmaster.is_standby()) {
+  if (postmaster_.live()) {
+    if (postmaster_.is_standby()) {
       auto examined = co_await examine_standby(&task);
       if (examined.has_error()) co_return examined.error();
       if (!examined->must_stop) co_return Result<void>{};
@@ -125,28 +126,30 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
     if (stopped.has_error()) co_return stopped.error();
   }
 
-  postmaster.ended(postmaster.pid());
-  if (data.mixed_files()) end_writers_of(options.data_dir);
+  postmaster_.ended(postmaster_.pid());
+  if (data_.mixed_files()) end_writers_of(options_.data_dir);
   // Make a full copy only if the control file does not exist. If the file just can't be read now, a
   // copy would replace good data.
-  const auto present = read_control_file(options.data_dir);
-  if (present.has_error() && present.error().is(errc::not_found)) co_return co_await clone(task);
+  const auto present = read_control_file(options_.data_dir);
+  if (present.has_error() && present.error().is(errc::not_found))
+    co_return co_await tasks_.clone(task);
   if (!standby.problem.wal_gone && !task.force && !task.upstream.remote)
     standby.problem.wal_gone = co_await lacks_wal_to_start(task.upstream, Lsn{});
-  rejoin_lacked_wal = standby.problem.wal_gone;
-  if (rejoin_lacked_wal && copier.would_repeat(task, copy_methods(task, local, options, dynamic)))
-    co_return stale_backup_error(options, task, replay.lacked_at());
+  lacked_wal_ = standby.problem.wal_gone;
+  if (lacked_wal_ &&
+      parts_.copier.would_repeat(task, copy_methods(task, context_.local, options_, dynamic_)))
+    co_return stale_backup_error(options_, task, parts_.replay.lacked_at());
   co_return co_await rejoin_stopped(task, standby.live(), standby.problem);
 }
 
 // Starts the server, or lets the running server follow, only if it is on the upstream's timeline. On
 // an older timeline, the server might have WAL that is not in the upstream's history. It could then
 // confirm commits of the upstream that it lacks.
-Async<void> PgController::Impl::rejoin_unchanged(ha::Task task) {
+Async<void> Rejoin::rejoin_unchanged(ha::Task task) {
   Result<NodeView> seen = Error(errc::unavailable);
   const NodeView* live = nullptr;
-  if (postmaster.live()) {
-    seen = co_await observe_now(answer_due());
+  if (postmaster_.live()) {
+    seen = co_await tasks_.observe_now(answer_due(clock_, options_));
     if (seen.has_error()) co_return seen.error().in("rejoin");
     if (!seen->running() || !seen->problem.empty() || seen->replays)
       co_return Error(errc::unavailable,
@@ -164,24 +167,24 @@ Async<void> PgController::Impl::rejoin_unchanged(ha::Task task) {
   if (decision.step != RejoinStep::follow || facts->upstream_timeline != timeline)
     co_return Error(decision.step == RejoinStep::keep ? errc::conflict : errc::unavailable,
                     "rejoin: this server can't continue without a repair: " + decision.why);
-  co_return co_await start(std::move(task));
+  co_return co_await tasks_.start(std::move(task));
 }
 
-Async<void> PgController::Impl::stop_for_rejoin(Duration timeout) {
-  auto stopped = co_await stop_server(ha::StopMode::fast, false, timeout, true);
+Async<void> Rejoin::stop_for_rejoin(Duration timeout) {
+  auto stopped =
+      co_await tasks_.stop_server(ha::StopMode::fast, false, timeout, true, ha::HoldMode::none);
   if (stopped.has_error() && stopped.error().is(errc::timed_out))
-    stopped = co_await stop_server(ha::StopMode::immediate, false, timeout);
+    stopped = co_await tasks_.stop_server(
+        ha::StopMode::immediate, false, timeout, false, ha::HoldMode::none);
   co_return stopped;
 }
 
 // Compares the histories, and repairs the data. After a crash recovery it compares them again.
 // `live`: the server's last answer before its stop.
-Async<void> PgController::Impl::rejoin_stopped(ha::Task task,
-                                               const NodeView* live,
-                                               StreamProblem problem) {
+Async<void> Rejoin::rejoin_stopped(ha::Task task, const NodeView* live, StreamProblem problem) {
   for (int round = 0; round < 3; ++round) {
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
-    say("comparing our history with " + task.upstream.name.str());
+    say_("comparing our history with " + task.upstream.name.str());
     auto facts = co_await rejoin_facts(task, live, problem);
     if (facts.has_error()) co_return facts.error().in("rejoin");
     auto decision = decide_rejoin(*facts);
@@ -192,25 +195,25 @@ Async<void> PgController::Impl::rejoin_stopped(ha::Task task,
       Result<GiveWay> way = GiveWay::lags;
       GiveWayFacts histories = give_way_facts(*facts);
       if (facts->upstream_problem.empty())
-        way = co_await giving_way.decide(task.upstream, histories);
+        way = co_await parts_.giving_way.decide(task.upstream, histories);
       // Clients can read from this server until an operator decides.
       if (way.has_error() && way.error().is(errc::conflict)) {
         const RejoinDecision kept{RejoinStep::keep, way.error().detail()};
-        co_return co_await start_with_own_history(task, kept);
+        co_return co_await tasks_.start_with_own_history(task, kept);
       }
       if (way.has_error()) co_return way.error().in("rejoin");
       if (!may_follow_external(*facts, *way)) task.follow = false;
-      decision =
-          decide_after_give_way(*facts, *way, configuration.settings().copy_on_diverged_timelines);
+      decision = decide_after_give_way(
+          *facts, *way, parts_.configuration.settings().copy_on_diverged_timelines);
     }
     const auto level = decision.step == RejoinStep::follow ? LogLevel::debug : LogLevel::info;
-    log.log(
+    log_.log(
         level, "rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
     // Without the external server's WAL, a rewound server would never finish its start, and could not lead.
     if (task.upstream.remote && !own_history && decision.step == RejoinStep::follow &&
-        needs_wal_after_rewind(options.data_dir, facts->local))
+        needs_wal_after_rewind(options_.data_dir, facts->local))
       task.follow = true;
-    if (must_compare_first(task, *facts, dynamic.synchronous_mode, live != nullptr))
+    if (must_compare_first(task, *facts, dynamic_.synchronous_mode, live != nullptr))
       task.follow = false;
     if (decision.step != RejoinStep::recover_first) {
       const auto prepared = co_await prepare_wal(task, &*facts, &decision);
@@ -218,15 +221,15 @@ Async<void> PgController::Impl::rejoin_stopped(ha::Task task,
       co_return co_await repair(task, decision, problem, !has_silent_member(task, *facts));
     }
     if (!facts->local.was_in_recovery()) {
-      if (decision.parted) co_await unarchived_wal.make_room(decision.parted->at);
-      auto recovered = co_await recover_single_user();
+      if (decision.parted) co_await parts_.unarchived_wal.make_room(decision.parted->at);
+      auto recovered = co_await tasks_.recover_single_user(true);
       if (recovered.has_error()) co_return recovered.error();
       continue;
     }
-    const auto recovered = co_await recover_standby();
+    const auto recovered = co_await tasks_.recover_standby();
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin: recovery");
     if (recovered.has_error()) {
-      log.warning("this crashed replica can't be made consistent: {}", recovered.error().text());
+      log_.warning("this crashed replica can't be made consistent: {}", recovered.error().text());
       // Try pg_rewind although the recovery has failed. If pg_rewind can't work, its dry run says
       // why.
       const RejoinDecision as_it_is{RejoinStep::rewind, decision.why};
@@ -237,36 +240,32 @@ Async<void> PgController::Impl::rejoin_stopped(ha::Task task,
 }
 
 // Prepares pg_wal for a server that is to follow. Carries out the step `trim`, which then becomes `follow`.
-Async<void> PgController::Impl::prepare_wal(ha::Task task,
-                                            const RejoinFacts* facts,
-                                            RejoinDecision* decision) {
+Async<void> Rejoin::prepare_wal(ha::Task task, const RejoinFacts* facts, RejoinDecision* decision) {
   if (decision->step == RejoinStep::trim) {
-    const auto trimmed = trim_log(options.data_dir, facts->local, facts->upstream_history);
+    const auto trimmed = trim_log(options_.data_dir, facts->local, facts->upstream_history);
     if (trimmed.has_error()) co_return trimmed.error().in("rejoin");
     decision->step = RejoinStep::follow;
   }
 
   // Write the compared history now, because the upstream may not answer in hide_new_timelines().
   if (decision->step == RejoinStep::follow && facts->upstream_problem.empty() &&
-      !task.upstream.remote && configuration.restores()) {
+      !task.upstream.remote && parts_.configuration.restores()) {
     std::vector<NewFile> files;
-    files.push_back(archive.upstream_history_file(facts->upstream_history));
-    const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
-    warn_of(log, written);
+    files.push_back(parts_.archive.upstream_history_file(facts->upstream_history));
+    const auto written = co_await parts_.writer.write(std::move(files), clock_.now() + 5s);
+    warn_of(log_, written);
   }
   co_return Result<void>{};
 }
 
 // A standby removes its WAL without archiving it, and a new copy would not contain this WAL.
-Async<void> PgController::Impl::archive_rest(ha::Task task,
-                                             RejoinDecision decision,
-                                             StreamProblem problem) {
-  const auto control = read_control_file(options.data_dir);
-  if (control.has_error() || data.mixed_files()) co_return Result<void>{};
+Async<void> Rejoin::archive_rest(ha::Task task, RejoinDecision decision, StreamProblem problem) {
+  const auto control = read_control_file(options_.data_dir);
+  if (control.has_error() || data_.mixed_files()) co_return Result<void>{};
   // A former primary may have run as a standby since. If it can follow, its files are copied later:
   // see UnarchivedWal::look_at_standby().
   const bool replaced = decision.parted || task.force;
-  if (control->was_in_recovery() && !(replaced && unarchived_wal.has_waiting_files()))
+  if (control->was_in_recovery() && !(replaced && parts_.unarchived_wal.has_waiting_files()))
     co_return Result<void>{};
 
   // If this server can follow immediately, archiving gets only 30 s, because commits might be
@@ -285,17 +284,17 @@ Async<void> PgController::Impl::archive_rest(ha::Task task,
       co_return Error(errc::conflict, decision.why);
   }
 
-  if (!control->was_in_recovery() && !exists(options.data_dir + "/backup_label")) {
+  if (!control->was_in_recovery() && !exists(options_.data_dir + "/backup_label")) {
     LogPosition end{std::max(control->timeline, control->min_recovery_timeline),
                     control->checkpoint};
     if (decision.parted && decision.parted->timeline == end.timeline) {
-      end.lsn = std::min(decision.parted->at, log_end(options.data_dir, *control));
+      end.lsn = std::min(decision.parted->at, log_end(options_.data_dir, *control));
     } else if (!decision.parted && !control->clean()) {
       // log_end() can be too high. The next timeline may begin in the last segment.
-      const auto found = co_await own_log.find_end(*control, clock.now() + 10s);
+      const auto found = co_await parts_.own_log.find_end(*control, clock_.now() + 10s);
       if (found.has_value() && found->has_value()) end.lsn = **found;
     }
-    co_await archive.mark_segments(end, control->wal_segment_size);
+    co_await parts_.archive.mark_segments(end, control->wal_segment_size);
   }
 
   std::string foreign;
@@ -303,46 +302,46 @@ Async<void> PgController::Impl::archive_rest(ha::Task task,
     foreign = fmt::format("{:08X}{}",
                           to_int(decision.parted->timeline),
                           segment_with(decision.parted->at, control->wal_segment_size));
-  co_return co_await unarchived_wal.archive(clock.now() + patience, foreign);
+  co_return co_await parts_.unarchived_wal.archive(clock_.now() + patience, foreign);
 }
 
 // pg_rewind removes all slots. Copy the logical slots before the server starts: if it were promoted
 // without them, their readers would miss changes. After a failure the rule copy-slots tries again.
-boost::asio::awaitable<std::vector<SlotCopy>> PgController::Impl::copy_logical_slots(
-    ha::Upstream upstream) {
+boost::asio::awaitable<std::vector<SlotCopy>> Rejoin::copy_logical_slots(ha::Upstream upstream) {
   std::vector<std::string> names;
-  for (const auto& slot : dynamic.logical_slots) names.push_back(slot.name);
+  for (const auto& slot : dynamic_.logical_slots) names.push_back(slot.name);
   std::vector<SlotCopy> out;
-  if (names.empty() || !dynamic.use_slots) co_return out;
-  const auto copies = co_await slot_files.read(upstream, names);
+  if (names.empty() || !dynamic_.use_slots) co_return out;
+  const auto copies = co_await parts_.slot_files.read(upstream, names);
   if (copies.has_value()) out = *copies;
-  auto written = co_await slot_files.install(upstream, out);
+  auto written = co_await parts_.slot_files.install(upstream, out);
   if (copies.has_error()) written = copies.error();
-  if (written.has_error()) log.warning("after pg_rewind: {}", written.error().text());
+  if (written.has_error()) log_.warning("after pg_rewind: {}", written.error().text());
   co_return out;
 }
 
-Async<void> PgController::Impl::repair(ha::Task task,
-                                       RejoinDecision decision,
-                                       StreamProblem problem,
-                                       bool upstream_answers) {
+Async<void> Rejoin::repair(ha::Task task,
+                           RejoinDecision decision,
+                           StreamProblem problem,
+                           bool upstream_answers) {
   std::vector<SlotCopy> copied;
   if (decision.step == RejoinStep::refuse)
     co_return Error(errc::command_failed, "rejoin: " + decision.why);
-  if (decision.step == RejoinStep::keep) co_return co_await start_with_own_history(task, decision);
-  if (decision.step == RejoinStep::replay_first) co_return co_await start_alone(task);
+  if (decision.step == RejoinStep::keep)
+    co_return co_await tasks_.start_with_own_history(task, decision);
+  if (decision.step == RejoinStep::replay_first) co_return co_await tasks_.start_alone(task);
   const auto archived = co_await archive_rest(task, decision, problem);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
   if (archived.has_error())
-    log.warning("some WAL of this server's time as the primary may be missing in the archive: {}",
-                archived.error().text());
-  if (may_destroy_commits(task, decision, dynamic) && !data.mixed_files()) {
-    const auto kept = co_await keep_diverged_wal(clock, places, *decision.parted);
+    log_.warning("some WAL of this server's time as the primary may be missing in the archive: {}",
+                 archived.error().text());
+  if (may_destroy_commits(task, decision, dynamic_) && !data_.mixed_files()) {
+    const auto kept = co_await keep_diverged_wal(clock_, places_, *decision.parted);
     if (kept.has_error())
       co_return kept.error().in(
           "rejoin: can't keep the WAL that the leader lacks. Free some space, or discard this WAL "
           "with `spiloctl reinit`");
-    log.warning(
+    log_.warning(
         "{} lacks this server's WAL from {} on, which may have acknowledged commits. It is "
         "kept in {} until you delete it",
         task.upstream.name.str(),
@@ -351,54 +350,54 @@ Async<void> PgController::Impl::repair(ha::Task task,
   }
   if (decision.step == RejoinStep::rewind) {
     bool needs_copy = false;
-    if (const auto kept = tls_files.keep(); kept.has_error()) co_return kept.error();
-    auto done = co_await rewinder.rewind(task, &needs_copy);
-    warn_of(log, tls_files.put_back());
+    if (const auto kept = parts_.tls_files.keep(); kept.has_error()) co_return kept.error();
+    auto done = co_await rewinder_.rewind(task, &needs_copy);
+    warn_of(log_, parts_.tls_files.put_back());
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin: pg_rewind");
-    if (done.has_error() && kept_files.can_undo()) {
-      const auto undone = co_await kept_files.put_back();
-      if (undone.has_error()) log.error("{}", undone.error().text());
+    if (done.has_error() && parts_.kept_files.can_undo()) {
+      const auto undone = co_await parts_.kept_files.put_back();
+      if (undone.has_error()) log_.error("{}", undone.error().text());
     }
     if (done.has_error()) {
-      if (!configuration.settings().copy_on_rewind_failure)
+      if (!parts_.configuration.settings().copy_on_rewind_failure)
         co_return done.error().in("rejoin (remove_data_directory_on_rewind_failure is off)");
       // Do not replace complete files by a copy of the external server. Only these files might have
       // all data of this cluster. But after a successful dry run, a copy removes the same commits as pg_rewind.
-      if (needs_copy && configuration.settings().copy_on_diverged_timelines)
+      if (needs_copy && parts_.configuration.settings().copy_on_diverged_timelines)
         decision.may_copy = true;
-      if (task.upstream.remote && !decision.may_copy && !data.mixed_files())
+      if (task.upstream.remote && !decision.may_copy && !data_.mixed_files())
         co_return done.error().in("rejoin");
-      log.warning(
+      log_.warning(
           "{}; copying everything from {} instead", done.error().text(), task.upstream.name.str());
-      co_return co_await clone(task);
+      co_return co_await tasks_.clone(task);
     }
     // The server may need more WAL of the source to become consistent, and no member may lead yet.
     if (task.upstream.remote && !task.upstream.own_history) task.follow = true;
-    if (task.follow && !dynamic.standby_cluster)
+    if (task.follow && !dynamic_.standby_cluster)
       copied = co_await copy_logical_slots(task.upstream);
   }
-  if (decision.step == RejoinStep::full_copy) co_return co_await clone(task);
+  if (decision.step == RejoinStep::full_copy) co_return co_await tasks_.clone(task);
   std::optional<Following> wanted;
   wanted.emplace();  // without an upstream
   if (task.follow) {
-    auto made = co_await following(task.upstream, upstream_answers);
+    auto made = co_await tasks_.following(task.upstream, upstream_answers);
     if (made.has_error()) co_return made.error();
     wanted = *made;
   }
   // A server without an upstream may never accept connections.
   const bool only_replay = task.synchronous && !task.follow;
-  auto started = co_await start_standby(task, wanted, only_replay);
+  auto started = co_await tasks_.start_standby(task, wanted, only_replay);
   // The rule started-alone restarts such a server. The restart helps only if the upstream answers, so wait for it.
   const bool waits = only_replay && started.has_value();
-  const auto until = clock.now() + 1min;
-  while (waits && !upstream_answers && clock.now() < until) {
-    started = co_await wait_until_ready(clock.now() + 1s);
+  const auto until = clock_.now() + 1min;
+  while (waits && !upstream_answers && clock_.now() < until) {
+    started = co_await tasks_.wait_until_ready(clock_.now() + 1s, false);
     if (started.has_value() || !started.error().is(errc::timed_out)) break;
-    const auto answer = co_await others.ask(task.upstream, answer_due());
+    const auto answer = co_await parts_.others.ask(task.upstream, answer_due(clock_, options_));
     upstream_answers = answer.has_value();
   }
   // The server may have refused the copied slots. Then the next start must not find them.
-  if (started.has_error() && !postmaster.live()) slot_files.remove(copied);
+  if (started.has_error() && !postmaster_.live()) parts_.slot_files.remove(copied);
   co_return started;
 }
 

@@ -5,7 +5,8 @@
 #include <algorithm>
 #include <csignal>
 
-#include "impl.hpp"
+#include "base/answer_due.hpp"
+#include "rejoin/rejoin_task.hpp"
 #include "rejoin/stream_advice.hpp"
 #include "wal/log_end.hpp"
 #include "wal/restore_calls.hpp"
@@ -54,33 +55,33 @@ bool misses_wait(const NodeView& view, const NodeView& earlier) {
 
 // Asks the upstream and the standby, and decides whether the standby must stop. Writes the upstream's
 // host that has answered into `task`.
-Async<StandbyReport> PgController::Impl::examine_standby(ha::Task* task) {
+Async<StandbyReport> Rejoin::examine_standby(ha::Task* task) {
   StandbyReport report;
-  const auto earlier = observer.last();
-  const bool risks_commits =
-      task->upstream.own_history && configuration.restores() && earlier && earlier->running();
+  const auto earlier = parts_.observer.last();
+  const bool risks_commits = task->upstream.own_history && parts_.configuration.restores() &&
+                             earlier && earlier->running();
   // Do not stop a standby if its upstream can't be reached: there would be no server to compare
   // with or to copy from. Clients read from the standby, and it might soon have to become the
   // leader.
-  const auto due = answer_due(task->upstream.remote ? Duration(5s) : Duration());
-  const auto answers = co_await others.ask(task->upstream, due);
+  const auto due = answer_due(clock_, options_, task->upstream.remote ? Duration(5s) : Duration());
+  const auto answers = co_await parts_.others.ask(task->upstream, due);
   if (answers.has_error()) {
-    if (risks_commits) co_await archive.keep_site_commits(*task, *earlier);
+    if (risks_commits) co_await parts_.archive.keep_site_commits(*task, *earlier);
     const auto restarted = co_await fall_back_on_archive(*task, answers.error());
     if (restarted.has_error()) co_return restarted.error();
     co_return report;
   }
 
   task->upstream.conn_url = answers->conn_url;
-  auto view = co_await observe_now(answer_due());
+  auto view = co_await tasks_.observe_now(answer_due(clock_, options_));
   if (view.has_value() && view->running()) report.answer = *view;
   if (view.has_value() && earlier && misses_wait(*view, *earlier)) *view = *earlier;
 
   const bool starting = view.has_value() && view->process == NodeView::Process::starting;
-  if (starting && !task->force && !task->upstream.remote && follows(task->upstream)) {
+  if (starting && !task->force && !task->upstream.remote && tasks_.follows(task->upstream)) {
     report.problem.wal_gone = co_await lacks_wal_to_start(task->upstream, view->received);
     if (!report.problem.wal_gone) {
-      auto why = server_log.last_words_of_receiver();
+      auto why = parts_.server_log.last_words_of_receiver();
       if (!why.empty()) why.insert(0, ". Its WAL receiver last said: ");
       co_return Error(errc::unavailable, "rejoin: this server needs more WAL to start" + why);
     }
@@ -90,14 +91,15 @@ Async<StandbyReport> PgController::Impl::examine_standby(ha::Task* task) {
   // shutdown.
   if (report.answer && report.answer->problem.empty())
     report.problem = co_await find_stream_problem(task->upstream, report.live());
-  rejoin_lacked_wal = report.problem.wal_gone;
+  lacked_wal_ = report.problem.wal_gone;
   report.must_stop = true;
   if (task->force) co_return report;
-  if (rejoin_lacked_wal && copier.would_repeat(*task, copy_methods(*task, local, options, dynamic)))
-    co_return stale_backup_error(options, *task, replay.lacked_at());
+  if (lacked_wal_ &&
+      parts_.copier.would_repeat(*task, copy_methods(*task, context_.local, options_, dynamic_)))
+    co_return stale_backup_error(options_, *task, parts_.replay.lacked_at());
 
   const auto fate = co_await rejoin_while_running(*task, report.live(), report.problem);
-  if (fate.has_error() && risks_commits) co_await archive.keep_site_commits(*task, *earlier);
+  if (fate.has_error() && risks_commits) co_await parts_.archive.keep_site_commits(*task, *earlier);
   if (fate.has_error()) co_return fate.error();
   report.must_stop = *fate == StandbyFate::must_stop;
   co_return report;
@@ -105,13 +107,13 @@ Async<StandbyReport> PgController::Impl::examine_standby(ha::Task* task) {
 
 // For a standby whose upstream does not answer. Succeeds only if it has restarted the standby, so
 // that the standby uses the archive again. `silence`: the result of the question to the upstream.
-Async<void> PgController::Impl::fall_back_on_archive(ha::Task task, Error silence) {
+Async<void> Rejoin::fall_back_on_archive(ha::Task task, Error silence) {
   // The standby may have to follow the newest timeline in the archive.
-  co_await archive.hide_new_timelines(task);
+  co_await parts_.archive.hide_new_timelines(task);
   const bool restarts = co_await needs_restart_for_archive(task);
   if (restarts) {
-    log.info("restarting PostgreSQL, so that it restores from the archive again");
-    co_return co_await restart(std::move(task));
+    log_.info("restarting PostgreSQL, so that it restores from the archive again");
+    co_return co_await tasks_.restart(std::move(task));
   }
   // Do not return errc::timed_out: callers take it to mean that a server is slow to start.
   co_return Error(errc::unavailable, "rejoin: " + silence.detail());
@@ -120,23 +122,24 @@ Async<void> PgController::Impl::fall_back_on_archive(ha::Task task, Error silenc
 // For a standby whose external server does not answer: only the archive can have newer WAL now. Returns
 // true if the standby was started without the archive, and the archive answers again. A server that keeps
 // its own history must not use the archive.
-boost::asio::awaitable<bool> PgController::Impl::needs_restart_for_archive(ha::Task task) {
-  const auto& seen = observer.last();
-  if (!task.upstream.remote || task.upstream.own_history || task.force || archive.refused() ||
-      !follows(task.upstream) || !seen || !seen->lacks_archive || !seen->restore_command.empty() ||
-      seen->streaming || seen->replay_paused)
+boost::asio::awaitable<bool> Rejoin::needs_restart_for_archive(ha::Task task) {
+  const auto& seen = parts_.observer.last();
+  if (!task.upstream.remote || task.upstream.own_history || task.force ||
+      parts_.archive.refused() || !tasks_.follows(task.upstream) || !seen || !seen->lacks_archive ||
+      !seen->restore_command.empty() || seen->streaming || seen->replay_paused)
     co_return false;
-  const bool answers = co_await archive.answers_for(seen->timeline);
+  const bool answers = co_await parts_.archive.answers_for(seen->timeline);
   const bool called_off = co_await is_cancelled();
   co_return answers && !called_off;
 }
 
-Async<StandbyFate> PgController::Impl::rejoin_while_running(ha::Task task,
-                                                            const NodeView* live,
-                                                            StreamProblem problem) {
-  const bool unmatched = !task.upstream.remote && !follows(task.upstream);
+Async<StandbyFate> Rejoin::rejoin_while_running(ha::Task task,
+                                                const NodeView* live,
+                                                StreamProblem problem) {
+  const bool unmatched = !task.upstream.remote && !tasks_.follows(task.upstream);
   if (unmatched && live != nullptr && live->replays && task.synchronous) {
-    const auto freed = co_await blocked_replay.free();  // the next attempt compares the histories
+    const auto freed =
+        co_await parts_.blocked_replay.free();  // the next attempt compares the histories
     if (freed.has_error()) co_return freed.error();
   }
 
@@ -160,24 +163,24 @@ Async<StandbyFate> PgController::Impl::rejoin_while_running(ha::Task task,
   if (decision.step != RejoinStep::follow) co_return co_await prepare_repair(task, live, decision);
   // PostgreSQL asks the new timeline for the rest of an incomplete record, even after a restart. The
   // upstream refuses that until it has as much WAL. So stop the server, and remove this record.
-  if (replay.waits_at_end_of(live, facts->upstream_history) != TimelineId{})
+  if (parts_.replay.waits_at_end_of(live, facts->upstream_history) != TimelineId{})
     co_return StandbyFate::must_stop;
 
   // Once the upstream has as much WAL, this standby would skip the first segment of the new timeline,
   // and would confirm the commits in that segment. So remove the record before the first connection.
   if (unmatched && task.follow &&
       has_split_record(
-          options.data_dir, facts->local, facts->upstream_history, live->timeline, live->replayed))
+          options_.data_dir, facts->local, facts->upstream_history, live->timeline, live->replayed))
     co_return StandbyFate::must_stop;
 
-  const auto& seen = observer.last();
+  const auto& seen = parts_.observer.last();
   if (live == nullptr && task.upstream.remote && seen && !seen->running()) {
-    if (has_streaming_receiver(postmaster.pid())) co_return StandbyFate::runs_on;
+    if (has_streaming_receiver(postmaster_.pid())) co_return StandbyFate::runs_on;
     if (claim_stop_to_compare(*facts)) co_return StandbyFate::must_stop;
   }
 
   if (unmatched) {
-    log.info("rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
+    log_.info("rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
     // A replica with the tag nostream gets no upstream.
     if (!task.follow) co_return StandbyFate::runs_on;
     co_return co_await change_upstream(task);
@@ -189,15 +192,15 @@ Async<StandbyFate> PgController::Impl::rejoin_while_running(ha::Task task,
 }
 
 // For the leader of a demoted site, which has a history of its own.
-Async<StandbyFate> PgController::Impl::give_way_while_running(ha::Task task,
-                                                              const NodeView* live,
-                                                              const RejoinFacts* facts,
-                                                              StreamProblem problem) {
+Async<StandbyFate> Rejoin::give_way_while_running(ha::Task task,
+                                                  const NodeView* live,
+                                                  const RejoinFacts* facts,
+                                                  StreamProblem problem) {
   if (!facts->upstream_problem.empty())
     co_return Error(errc::unavailable, "rejoin: " + facts->upstream_problem);
   GiveWayFacts histories = give_way_facts(*facts);
 
-  const auto way = co_await giving_way.decide(task.upstream, histories);
+  const auto way = co_await parts_.giving_way.decide(task.upstream, histories);
   if (way.has_error()) co_return way.error();
   if (*way == GiveWay::same)
     co_return Error(errc::conflict, decide_give_way(histories, task.upstream.name.str()).why);
@@ -207,8 +210,8 @@ Async<StandbyFate> PgController::Impl::give_way_while_running(ha::Task task,
     co_return still_replays();
   if (*way == GiveWay::parted) co_return StandbyFate::must_stop;
   if (*way == GiveWay::follow) {
-    if (live != nullptr && !live->streaming && observer.other_file().empty() &&
-        follows(task.upstream)) {
+    if (live != nullptr && !live->streaming && parts_.observer.other_file().empty() &&
+        tasks_.follows(task.upstream)) {
       const bool changed = co_await prepare_connection(task.upstream);
       if (!changed) co_return co_await repair_stream(task, live, facts, problem);
     }
@@ -216,14 +219,15 @@ Async<StandbyFate> PgController::Impl::give_way_while_running(ha::Task task,
   }
 
   // Wait for the external server's promotion. Another server of its site may be promoted instead.
-  if (live != nullptr && configuration.restores()) co_await archive.keep_site_commits(task, *live);
+  if (live != nullptr && parts_.configuration.restores())
+    co_await parts_.archive.keep_site_commits(task, *live);
   co_return StandbyFate::runs_on;
 }
 
 // For a standby that can't follow with its data as they are.
-Async<StandbyFate> PgController::Impl::prepare_repair(ha::Task task,
-                                                      const NodeView* live,
-                                                      RejoinDecision decision) {
+Async<StandbyFate> Rejoin::prepare_repair(ha::Task task,
+                                          const NodeView* live,
+                                          RejoinDecision decision) {
   if (decision.step == RejoinStep::refuse)
     co_return Error(errc::command_failed, "rejoin: " + decision.why);
   if (decision.step == RejoinStep::keep) {
@@ -232,7 +236,7 @@ Async<StandbyFate> PgController::Impl::prepare_repair(ha::Task task,
     ha::Task alone;
     alone.kind = ha::TaskKind::follow;
     if (task.upstream.remote) {
-      const auto left = co_await follow(alone);
+      const auto left = co_await tasks_.follow(alone);
       if (left.has_error()) co_return left.error();
     }
     co_return Error(errc::conflict, decision.why);
@@ -245,26 +249,26 @@ Async<StandbyFate> PgController::Impl::prepare_repair(ha::Task task,
 // A standby leader that accepts no connections does not tell its position. If it stays on an older
 // timeline, stop it: its files then show whether it has WAL that the external server lacks.
 // Do this rarely, so that the later steps of rejoin_while_running() can find other causes.
-bool PgController::Impl::claim_stop_to_compare(const RejoinFacts& facts) {
+bool Rejoin::claim_stop_to_compare(const RejoinFacts& facts) {
   const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
-  if (!observer.last()->has_started() || facts.upstream_timeline <= line ||
-      clock.now() < next_blind_stop)
+  if (!parts_.observer.last()->has_started() || facts.upstream_timeline <= line ||
+      clock_.now() < next_blind_stop_)
     return false;
-  next_blind_stop = clock.now() + 2min;
+  next_blind_stop_ = clock_.now() + 2min;
   return true;
 }
 
 // True if the upstream has removed WAL that the standby needs, and a repair or a restart can help.
-boost::asio::awaitable<bool> PgController::Impl::must_stop_for_missing_wal(ha::Task task,
-                                                                           const NodeView* live,
-                                                                           const RejoinFacts* facts,
-                                                                           StreamProblem problem) {
+boost::asio::awaitable<bool> Rejoin::must_stop_for_missing_wal(ha::Task task,
+                                                               const NodeView* live,
+                                                               const RejoinFacts* facts,
+                                                               StreamProblem problem) {
   if (problem.wal_gone && !task.upstream.remote && facts->upstream_problem.empty()) co_return true;
   if (!problem.needs_archive || live == nullptr) co_return false;
   // If the archive did not answer at the server's start, the server does not use it until it is
   // started again.
-  if (!archive.refused() && live->restore_command.empty()) {
-    const bool answers = co_await archive.answers_for(live->timeline);
+  if (!parts_.archive.refused() && live->restore_command.empty()) {
+    const bool answers = co_await parts_.archive.answers_for(live->timeline);
     if (answers) co_return true;
   }
 
@@ -275,16 +279,16 @@ boost::asio::awaitable<bool> PgController::Impl::must_stop_for_missing_wal(ha::T
 
 // For a standby that has the right upstream and a fitting history. Looks for the reason why it
 // does not stream, and removes that reason if it can.
-Async<StandbyFate> PgController::Impl::resume_stream(ha::Task task,
-                                                     const NodeView* live,
-                                                     const RejoinFacts* facts,
-                                                     StreamProblem problem) {
+Async<StandbyFate> Rejoin::resume_stream(ha::Task task,
+                                         const NodeView* live,
+                                         const RejoinFacts* facts,
+                                         StreamProblem problem) {
   const bool changed = co_await prepare_connection(task.upstream);
   if (changed) co_return co_await change_upstream(task);
   // PostgreSQL connects again only after it has replayed the WAL that it has. If a query holds up the
   // replay, perhaps for hours, no commit can wait for this standby meanwhile.
   if (task.synchronous) {
-    const auto freed = co_await blocked_replay.free();
+    const auto freed = co_await parts_.blocked_replay.free();
     if (freed.has_error()) co_return freed.error();
     if (*freed) co_return StandbyFate::runs_on;
   }
@@ -293,7 +297,7 @@ Async<StandbyFate> PgController::Impl::resume_stream(ha::Task task,
   if (live != nullptr && live->replays_own_log) co_return StandbyFate::runs_on;
   // For data from before a loss of the store, only the histories may have been in doubt. The same
   // applies to a former standby leader that had refused to follow the external server.
-  const bool follows_member = dynamic.standby_cluster && !task.upstream.remote;
+  const bool follows_member = dynamic_.standby_cluster && !task.upstream.remote;
   if (live != nullptr && live->streaming && (task.from_before_loss || follows_member))
     co_return StandbyFate::runs_on;
 
@@ -303,14 +307,14 @@ Async<StandbyFate> PgController::Impl::resume_stream(ha::Task task,
   const bool waits =
       live != nullptr && !live->streaming && !live->replays && !problem.needs_archive;
   const bool restarted =
-      restarted_for == facts->upstream_timeline && restart_of != postmaster.pid();
+      restarted_for_ == facts->upstream_timeline && restart_of_ != postmaster_.pid();
   if (waits && !task.upstream.remote && !restarted &&
-      marks.knows_abandoned(facts->upstream_history, facts->upstream_timeline)) {
+      parts_.marks.knows_abandoned(facts->upstream_history, facts->upstream_timeline)) {
     // Restart only once, because each start may restore the history file from the archive again.
-    restarted_for = facts->upstream_timeline;
-    restart_of = postmaster.pid();
-    log.info("restarting PostgreSQL: it follows a timeline that {} has not continued",
-             task.upstream.name.str());
+    restarted_for_ = facts->upstream_timeline;
+    restart_of_ = postmaster_.pid();
+    log_.info("restarting PostgreSQL: it follows a timeline that {} has not continued",
+              task.upstream.name.str());
     co_return StandbyFate::must_stop;
   }
   co_return co_await repair_stream(task, live, facts, problem);
@@ -319,23 +323,23 @@ Async<StandbyFate> PgController::Impl::resume_stream(ha::Task task,
 // Creates this server's slot on the upstream if it is missing. True if the connection must change: the
 // upstream had no slot for this server until now, the account for replication has changed, or another
 // host of the external server is a primary now.
-boost::asio::awaitable<bool> PgController::Impl::prepare_connection(ha::Upstream upstream) {
-  const auto now = followed_now();
-  const auto wanted = co_await following(std::move(upstream));
+boost::asio::awaitable<bool> Rejoin::prepare_connection(ha::Upstream upstream) {
+  const auto now = tasks_.followed_now();
+  const auto wanted = co_await tasks_.following(std::move(upstream), true);
   co_return wanted.has_value() && now &&
       (wanted->conninfo != now->conninfo || wanted->slot != now->slot);
 }
 
 // For a standby that can follow its upstream, but does not stream.
-Async<StandbyFate> PgController::Impl::repair_stream(ha::Task task,
-                                                     const NodeView* live,
-                                                     const RejoinFacts* facts,
-                                                     StreamProblem problem) {
-  const auto now = followed_now();
+Async<StandbyFate> Rejoin::repair_stream(ha::Task task,
+                                         const NodeView* live,
+                                         const RejoinFacts* facts,
+                                         StreamProblem problem) {
+  const auto now = tasks_.followed_now();
   // If the upstream has removed the next WAL, it refuses each connection. Then none of them hangs.
   if (live != nullptr && is_idle(*live) && !problem.needs_archive &&
-      end_old_receiver(postmaster.pid(), clock.now())) {
-    log.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
+      end_old_receiver(postmaster_.pid(), clock_.now())) {
+    log_.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
     co_return StandbyFate::runs_on;
   }
 
@@ -343,7 +347,7 @@ Async<StandbyFate> PgController::Impl::repair_stream(ha::Task task,
   const bool unusable = task.upstream.remote && !facts->upstream_problem.empty();
   // A position on an older timeline can be higher than ours.
   const bool lags =
-      (task.upstream.remote || dynamic.standby_cluster) && live != nullptr &&
+      (task.upstream.remote || dynamic_.standby_cluster) && live != nullptr &&
       facts->upstream_problem.empty() &&
       (facts->upstream_flush < live->last_lsn() || facts->upstream_timeline < live->timeline);
   // The stream may have begun since the observation that has led to this rejoin.
@@ -354,18 +358,19 @@ Async<StandbyFate> PgController::Impl::repair_stream(ha::Task task,
       !task.upstream.remote || !now || now->slot.empty() || unusable || lags || paused;
   if (!keeps_slot) {
     // The other site's agent may drop a slot that its configuration does not list, and do so again.
-    if (!slot_was_missing) keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
+    if (!parts_.slot_was_missing)
+      keeps_slot = co_await parts_.others.has_free_slot(task.upstream, now->slot);
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
-    if (has_streaming_receiver(postmaster.pid())) co_return StandbyFate::runs_on;
+    if (has_streaming_receiver(postmaster_.pid())) co_return StandbyFate::runs_on;
   }
 
   if (keeps_slot) {
     // The standby may have to follow the newest timeline in the archive.
-    co_await archive.hide_new_timelines(task);
+    co_await parts_.archive.hide_new_timelines(task);
     // Only the archive has the WAL that this server needs, so let a slow one finish.
     Duration patience = 30s;
     if (problem.needs_archive) patience = 5min;
-    archive.end_slow_restore(startup_process_of(postmaster.pid()).pid, patience);
+    parts_.archive.end_slow_restore(startup_process_of(postmaster_.pid()).pid, patience);
     if (unusable) co_return Error(errc::unavailable, facts->upstream_problem);
     if (lags)
       co_return Error(errc::unavailable,
@@ -379,12 +384,12 @@ Async<StandbyFate> PgController::Impl::repair_stream(ha::Task task,
                       "person has paused the replay, run `SELECT pg_wal_replay_resume()` here. If "
                       "the replay has reached a recovery target, run `spiloctl restart` instead");
     // It may also have begun during this rejoin.
-    if (live != nullptr && !live->streaming && has_streaming_receiver(postmaster.pid()))
+    if (live != nullptr && !live->streaming && has_streaming_receiver(postmaster_.pid()))
       co_return StandbyFate::runs_on;
 
     // While the replay waits, PostgreSQL does not try to connect. So its last error has passed.
-    auto why = co_await blocked_replay.describe();
-    if (why.empty()) why = server_log.last_words_of_receiver();
+    auto why = co_await parts_.blocked_replay.describe();
+    if (why.empty()) why = parts_.server_log.last_words_of_receiver();
     // On a full disk, PostgreSQL may be unable to log the cause.
     if (why.empty() && live != nullptr && live->disk_low)
       co_return Error(errc::unavailable,
@@ -394,22 +399,22 @@ Async<StandbyFate> PgController::Impl::repair_stream(ha::Task task,
     co_return Error(errc::unavailable,
                     fmt::format("{} can be followed, but this server does not stream from it: {}",
                                 task.upstream.name.str(),
-                                cause_and_cure(options, problem, live, std::move(why))));
+                                cause_and_cure(options_, problem, live, std::move(why))));
   }
 
-  log.warning(
+  log_.warning(
       "{} can be followed, but sends nothing: streaming without the slot {}, which may be invalid "
       "or used by another server",
       task.upstream.name.str(),
       now->slot);
-  without_remote_slot = true;
+  parts_.without_remote_slot = true;
   co_return co_await change_upstream(task);
 }
 
-Async<StandbyFate> PgController::Impl::change_upstream(ha::Task task) {
+Async<StandbyFate> Rejoin::change_upstream(ha::Task task) {
   // The server would not read its new upstream.
-  if (!observer.other_file().empty()) co_return StandbyFate::must_stop;
-  const auto followed = co_await follow(std::move(task));
+  if (!parts_.observer.other_file().empty()) co_return StandbyFate::must_stop;
+  const auto followed = co_await tasks_.follow(std::move(task));
   if (followed.has_error()) co_return followed.error();
   co_return StandbyFate::runs_on;
 }

@@ -31,7 +31,7 @@ Async<void> PgController::Impl::start(ha::Task task) {
     co_return co_await start_server(true, none, task.timeout);
   }
 
-  if (data.mixed_files() && !task.upstream.conn_url.empty()) co_return co_await rejoin(task);
+  if (data.mixed_files() && !task.upstream.conn_url.empty()) co_return co_await rejoin.run(task);
   // Mark the WAL of a crashed primary for the archive now. After this start the control file shows
   // a standby. PostgreSQL syncs a segment before it begins the next, so only the last is in doubt.
   const auto control = read_control_file(options.data_dir);
