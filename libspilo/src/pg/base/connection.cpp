@@ -7,6 +7,9 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/algorithm/string/classification.hpp>
+#include <boost/algorithm/string/split.hpp>
+#include <boost/algorithm/string/trim.hpp>
 #include <boost/asio/as_tuple.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/deferred.hpp>
@@ -67,7 +70,7 @@ std::string one_line(const char* message) {
   // part.
   for (auto at = out.find("\nLOCATION:"); at != out.npos; at = out.find("\nLOCATION:", at))
     out.erase(at, std::min(out.find('\n', at + 1), out.size()) - at);
-  while (!out.empty() && std::isspace(static_cast<unsigned char>(out.back()))) out.pop_back();
+  boost::trim_right(out);
   std::replace(out.begin(), out.end(), '\n', ' ');
   return out;
 }
@@ -144,16 +147,6 @@ errc connect_errc(std::string_view message) {
   return errc::unavailable;
 }
 
-std::vector<std::string> split(std::string_view text, char separator) {
-  std::vector<std::string> out;
-  for (;;) {
-    const auto at = text.find(separator);
-    out.emplace_back(text.substr(0, at));
-    if (at == std::string_view::npos) return out;
-    text.remove_prefix(at + 1);
-  }
-}
-
 // Returns the addresses of a host. If `host` is an address already, returns it unchanged.
 Async<std::vector<std::string>> resolve(Clock& clock, std::string host, TimePoint deadline) {
   std::vector<std::string> out;
@@ -184,9 +177,10 @@ Async<std::vector<std::string>> resolve(Clock& clock, std::string host, TimePoin
 Async<ConnectParams> with_addresses(Clock& clock, ConnectParams params, TimePoint deadline) {
   const auto* host = params.find("host");
   if (host == nullptr || host->empty() || params.find("hostaddr") != nullptr) co_return params;
-  const auto hosts = split(*host, ',');
   const auto* port = params.find("port");
-  const auto ports = split(port != nullptr ? *port : "", ',');
+  std::vector<std::string> hosts, ports;
+  boost::split(hosts, *host, boost::is_any_of(","));
+  boost::split(ports, port != nullptr ? *port : std::string(), boost::is_any_of(","));
   std::string names;
   std::string addresses;
   std::string numbers;

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/crc.hpp>
 #include <cerrno>
 #include <cstring>
 
@@ -36,16 +37,6 @@ constexpr std::array<std::string_view, 7> states = {"starting up",
                                                     "in archive recovery",
                                                     "in production"};
 
-constexpr std::array<std::uint32_t, 256> make_crc_table() {
-  std::array<std::uint32_t, 256> table{};
-  for (std::uint32_t i = 0; i < 256; ++i) {
-    std::uint32_t value = i;
-    for (int bit = 0; bit < 8; ++bit) value = (value & 1) ? (value >> 1) ^ 0x82F63B78U : value >> 1;
-    table[i] = value;
-  }
-  return table;
-}
-
 Result<std::string> read_bytes(const std::string& path) {
   const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (fd < 0) {
@@ -64,10 +55,9 @@ Result<std::string> read_bytes(const std::string& path) {
 }  // namespace
 
 std::uint32_t crc32c(std::string_view bytes) noexcept {
-  static constexpr auto table = make_crc_table();
-  std::uint32_t crc = 0xFFFFFFFFU;
-  for (const char c : bytes) crc = table[(crc ^ static_cast<unsigned char>(c)) & 0xFF] ^ (crc >> 8);
-  return crc ^ 0xFFFFFFFFU;
+  boost::crc_optimal<32, 0x1EDC6F41, 0xFFFFFFFF, 0xFFFFFFFF, true, true> crc;
+  crc.process_bytes(bytes.data(), bytes.size());
+  return crc.checksum();
 }
 
 Result<ControlData> parse_control_file(std::string_view bytes) {

@@ -1,5 +1,6 @@
 // Reads PostgreSQL's timeline history files.
 #include <algorithm>
+#include <boost/algorithm/string/trim.hpp>
 #include <charconv>
 
 #include "pg/rejoin/rejoin.hpp"
@@ -38,11 +39,7 @@ std::vector<HistoryLine> parse_history_lines(std::string_view text) {
     entry.timeline = TimelineId{timeline};
     entry.switch_lsn = *lsn;
     line.remove_prefix(std::min(space, line.size()));
-    const auto reason = line.find_first_not_of(" \t\r");
-    if (reason != std::string_view::npos) {
-      line.remove_prefix(reason);
-      entry.reason = line.substr(0, line.find_last_not_of(" \t\r") + 1);
-    }
+    entry.reason = boost::trim_copy_if(std::string(line), boost::is_any_of(" \t\r"));
     out.push_back(std::move(entry));
   }
   return out;
