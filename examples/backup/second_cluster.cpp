@@ -21,6 +21,7 @@
 #include "common/backup/tools.hpp"
 #include "common/library/config.hpp"
 #include "common/library/files.hpp"
+#include "common/library/server.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
 #include "common/system/lookup.hpp"
@@ -95,16 +96,19 @@ bool archive_newest_wal(const Server& server) {
   };
   auto target = local_target(server);
   if (ask(target, "SELECT pg_is_in_recovery()") != "f") target += " " + address.last_line();
-  ask(target, "SET synchronous_commit = local; SELECT txid_current()");
-  const auto file = ask(target, "SELECT pg_walfile_name(pg_switch_wal())");
+  const auto file =
+      ask(target,
+          "BEGIN; SET LOCAL synchronous_commit = local; SELECT txid_current(); COMMIT; "
+          "SELECT pg_walfile_name(pg_switch_wal())");
+  if (!is_segment(file)) return false;
 
-  const auto waiting =
-      fmt::format("SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name = '{}.ready'", file);
-  for (int attempt = 0; attempt < 120 && !file.empty(); ++attempt) {
-    if (const auto count = ask(target, waiting); count != "1") return count == "0";
-    ::poll(nullptr, 0, 500);
-  }
-  return false;
+  // The server itself polls, which costs no login. It ends the wait even if this command is killed.
+  const auto waiting = fmt::format(
+      "SET statement_timeout = '1min'; DO $$BEGIN "
+      "WHILE pg_stat_file('pg_wal/archive_status/{}.ready', true)::text IS NOT NULL LOOP "
+      "PERFORM pg_sleep(0.005); END LOOP; END$$",
+      file);
+  return run(psql(server, target, waiting), 80s).ok();
 }
 
 // ---- the restore
@@ -299,13 +303,14 @@ bool becomes_leader(const std::string& directory, pid_t agent) {
   };
   for (std::size_t shown = 0;;) {
     const bool gave_up = std::ranges::any_of(spilo::pg::names_in(directory), set_aside);
-    const bool ended = wait_for(agent, 500ms).has_value();
+    const bool ended = wait_for(agent, 10ms).has_value();
     const auto log = read_text(directory + "/spilod.log");
     fmt::print(stderr, "{}", log.substr(std::min(shown, log.size())));
     shown = log.size();
 
     if (gave_up || ended) return false;
-    if (!fs::exists(directory + "/data.creating") &&
+    const auto server = spilo::pg::read_postmaster_file(directory + "/data");
+    if (server && server->status == "ready" && !fs::exists(directory + "/data.creating") &&
         run(spiloctl(directory + "/node.yml", {"dsn"}), 20s).ok())
       return true;
   }
