@@ -35,6 +35,7 @@ using namespace std::chrono_literals;
 namespace fs = std::filesystem;
 
 constexpr auto watch_pace = 100ms;
+constexpr auto replay_pace = 5ms;  // the server may wait this long for a prefetched segment
 
 // The backup has the configuration of a running cluster. These arguments win over its files.
 constexpr const char* private_server_settings[] = {
@@ -61,6 +62,11 @@ constexpr const char* private_server_settings[] = {
     "ignore_checksum_failure=off",
     "ignore_invalid_pages=off",
     "zero_damaged_pages=off",
+    // No attempt continues after a crash, and stop() writes the result to disk. So most restored WAL
+    // is deleted before it gets there.
+    "fsync=off",
+    "wal_recycle=off",
+    "wal_init_zero=off",
     // The primary may have raised these since the backup. The agent's server gets the true values.
     "track_commit_timestamp=on",
     "max_replication_slots=4096",  // also limits the replication origins
@@ -285,7 +291,24 @@ void Recovery::copy_backup() {
   if (!copied.ok())
     throw std::runtime_error(fmt::format(
         "the backup {} can't be restored: {}", plan_.route.backup.label, copied.words()));
-  pin_recovery_target(options_, plan_);
+  prepare_wal();
+}
+
+// Begins to fetch the WAL, and finds the position at which the recovery ends.
+void Recovery::prepare_wal() {
+  const auto control = spilo::pg::read_control_file(data_dir());
+  if (!control) throw std::runtime_error(control.error().detail());
+  const auto size = control->wal_segment_size;
+  const bool is_offline = plan_.route.backup.first_wal.empty();
+  prefetch_.emplace(
+      options_.config, is_offline ? Words() : segments_on(plan_.archive, plan_.route, size), size);
+
+  const auto fetch = segment_fetcher(options_.config, data_dir());
+  const auto end = pin_recovery_target(options_, plan_, [&](const std::string& name) {
+    const auto path = prefetch_->peek(name);
+    return path.empty() ? fetch(name) : path;
+  });
+  if (end) prefetch_->end_at(*end);
 }
 
 void Recovery::prepare_server() {
@@ -375,7 +398,8 @@ std::string Recovery::advice() const {
 void Recovery::wait_for_promotion() {
   RecoveryLog log(log_file());
   for (;;) {
-    const bool ended = wait_for(server_, watch_pace).has_value();
+    prefetch_->advance();
+    const bool ended = wait_for(server_, replay_pace).has_value();
     log.show_problems();
     if (ended) {
       if (!raise_limits()) break;
@@ -449,6 +473,7 @@ std::string Recovery::replay() {
   start_server();
   fmt::print("replaying the WAL; PostgreSQL's log is {}\n", log_file());
   wait_for_promotion();
+  prefetch_.reset();
 
   const auto begun = ask("SELECT pg_walfile_name(pg_current_wal_lsn())").substr(0, 8);
   const auto forks = parse_forks(read_text(fmt::format("{}/pg_wal/{}.history", data_dir(), begun)));
@@ -484,6 +509,10 @@ void Recovery::stop() {
   const auto control = spilo::pg::read_control_file(data_dir());
   if (!control || !control->shut_down())
     throw std::runtime_error("the restored server did not shut down cleanly; see " + log_file());
+  if (use_ == Use::test) return;
+  // Unlike syncfs() before Linux 5.8, this reports a failed write. It includes pg_wal and tablespaces.
+  if (const auto synced = run_program("initdb", {"--sync-only", "-D", data_dir()}); !synced.ok())
+    throw std::runtime_error("the restored data can't be written to disk: " + synced.words());
 }
 
 }  // namespace appliance

@@ -4,12 +4,14 @@
 
 #include <functional>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 
 #include "backup/backup_contents.hpp"
 #include "backup/node_backups.hpp"
 #include "backup/target.hpp"
+#include "backup/wal_prefetch.hpp"
 #include "config/node_options.hpp"
 
 namespace appliance {
@@ -44,7 +46,7 @@ class Recovery {
   // Returns when the server has reached the target, and runs as a primary. The result tells the
   // operator the timeline and the time of the last commit.
   std::string replay();
-  // Returns when the server has shut down cleanly.
+  // Returns when the server has shut down cleanly. The data are then on disk, except for a test.
   void stop();
 
   // Returns the path of a program of the data's PostgreSQL version.
@@ -61,6 +63,7 @@ class Recovery {
   void protect_tablespaces() const;
   std::string claim(std::string place) const;
   Words tablespace_arguments() const;
+  void prepare_wal();
   void prepare_server();
   Words server_command() const;
   bool raise_limits();
@@ -78,8 +81,9 @@ class Recovery {
   RestoreOptions options_;
   RestorePlan plan_;
   BackupContents contents_;
-  std::set<std::string> left_out_;     // the OIDs of the databases that have empty files
-  std::map<std::string, int> limits_;  // parameters that must be as high as on the primary
+  std::set<std::string> left_out_;       // the OIDs of the databases that have empty files
+  std::map<std::string, int> limits_;    // parameters that must be as high as on the primary
+  std::optional<WalPrefetch> prefetch_;  // from the copy to the promotion
   std::string bin_dir_;
   pid_t server_ = 0;
   pid_t tool_ = 0;

@@ -12,6 +12,8 @@
 #include <sstream>
 #include <string>
 
+#include "backup/wal_prefetch.hpp"
+#include "common/backup/archive.hpp"
 #include "common/system/files.hpp"
 
 using namespace appliance;
@@ -53,6 +55,7 @@ class FakeRepository {
     limits.retry = 1ms;
     limits.memory = 1h;
     limits.pause = 1ms;
+    limits.prefetch = patience;
     limits.attempts = replica ? 1h : attempts;
     return get_wal({directory + "/conf",
                     name,
@@ -228,4 +231,49 @@ TEST_CASE("appliance: an upgraded cluster waits for its stanza, and another clus
   REQUIRE(write_private(repository.directory + "/PG_VERSION", "17\n"));
   CHECK(repository.put() == 0);
   CHECK(repository.questions() == 3);
+}
+
+TEST_CASE("spilo-backup: a recovery takes only the complete prefetched segments up to its end") {
+  FakeRepository repository;
+  const auto& directory = repository.directory;
+  // Each download writes the segment's name. The first one of segment 4 then fails.
+  repository.answers(R"(for word; do name=$file file=$word; done
+printf $name >$file
+case $file in *4.unfinished) printf ' in part' >>$file; exit 39;; esac)");
+  constexpr std::uint64_t size = 32 << 20;
+  const auto name = [](std::uint64_t number) { return name_of_segment(1, number, size); };
+  Words segments;
+  for (std::uint64_t number = 3; number < 20; ++number) segments.push_back(name(number));
+  const auto gets = [&](std::uint64_t number) {
+    return repository.get(name(number), false) == 0 &&
+           read_text(directory + "/pg_wal/RECOVERYXLOG") == name(number);
+  };
+
+  {
+    WalPrefetch prefetch(directory + "/conf", segments, size);
+    CHECK(read_text(prefetch.peek(name(3))) == name(3));
+    CHECK(prefetch.peek(name(4)).empty());
+    for (const auto number : {5U, 6U, 7U}) CHECK_FALSE(prefetch.peek(name(number)).empty());
+    CHECK(prefetch.peek(name(8)).empty());  // four segments fill the room
+    CHECK(repository.questions() == 5);
+
+    CHECK(gets(3));
+    CHECK(repository.questions() == 5);
+    CHECK(gets(4));
+    CHECK(repository.questions() == 6);
+
+    CHECK(gets(5));
+    prefetch.end_at(8 * size + 1);
+    CHECK_FALSE(prefetch.peek(name(8)).empty());
+    CHECK(prefetch.peek(name(9)).empty());
+
+    // A download that hangs delays the recovery only for a limited time.
+    repository.touch("conf.prefetched/" + name(9) + RecoveryFiles::unfinished);
+    repository.patience = 1ms;
+    CHECK(gets(9));
+
+    REQUIRE(write_private(RecoveryFiles(directory + "/conf").last, name(7)));
+    CHECK(repository.get(name(8), false) == 1);
+  }
+  CHECK_FALSE(std::filesystem::exists(directory + "/conf.prefetched"));
 }

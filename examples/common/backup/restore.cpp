@@ -394,7 +394,7 @@ void restore_clone(const RestoreOptions& options) {
   if (!run_visibly(pgbackrest(options.config, arguments, true)))
     refuse("pgBackRest could not restore the backup " + backup.label);
   end_at_present_wal(options, plan);
-  pin_recovery_target(options, plan);
+  pin_recovery_target(options, plan, segment_fetcher(options.config, options.datadir));
 }
 
 }  // namespace
@@ -469,8 +469,10 @@ FetchSegment segment_fetcher(const std::string& config, const std::string& datad
       };
 }
 
-void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan) {
-  if (!options.has_target()) return;
+std::optional<std::uint64_t> pin_recovery_target(const RestoreOptions& options,
+                                                 const RestorePlan& plan,
+                                                 const FetchSegment& fetch) {
+  if (!options.has_target()) return {};
   CommitLimit limit;
   if (options.lsn != 0) {
     limit.lsn = options.lsn;
@@ -479,8 +481,7 @@ void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan)
     limit.is_within_archive = precedes_upgrade(options, plan, limit.time);
   }
   const auto& directory = options.datadir;
-  const auto position = position_after_last_commit(
-      plan.archive, plan.route, limit, segment_fetcher(options.config, directory));
+  const auto position = position_after_last_commit(plan.archive, plan.route, limit, fetch);
   std::remove((directory + fetched_segment).c_str());
   // Without a position, the recovery fails before its target, and names the cause.
   if (position)
@@ -488,6 +489,7 @@ void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan)
                           fmt::format("recovery_target_time = ''\nrecovery_target_lsn = '{}'\n"
                                       "recovery_target_inclusive = off\n",
                                       spilo::to_text(spilo::Lsn{*position})));
+  return position;
 }
 
 std::string strict_recovery_option(const std::string& program, const std::string& config) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -72,8 +73,11 @@ Words restore_arguments(const RestoreOptions& options, const Route& route);
 // call overwrites the copy.
 FetchSegment segment_fetcher(const std::string& config, const std::string& datadir);
 
-// Call this after that restore. Replaces the target by the position of the last commit before it.
-void pin_recovery_target(const RestoreOptions& options, const RestorePlan& plan);
+// Call this after that restore. Replaces the target by the position of the last commit before it, and
+// returns that position. Returns nothing without a target, or if the archive ends before the target.
+std::optional<std::uint64_t> pin_recovery_target(const RestoreOptions& options,
+                                                 const RestorePlan& plan,
+                                                 const FetchSegment& fetch);
 
 // Returns pgBackRest's option for a restore_command that lets the recovery fail at an error or a gap.
 std::string strict_recovery_option(const std::string& program, const std::string& config);

@@ -198,8 +198,9 @@ int insist(const std::string& name,
 // the archive, so this class checks that nothing follows.
 class StrictRequest {
  public:
-  explicit StrictRequest(const WalRequest& request)
+  StrictRequest(const WalRequest& request, const WalLimits& limits)
       : request_(request),
+        prefetch_deadline_(Clock::now() + limits.prefetch),
         name_(request.name),
         files_(request.config),
         data_dir_(fs::absolute(request.target).parent_path().parent_path()) {}
@@ -207,6 +208,7 @@ class StrictRequest {
   std::optional<int> attempt(Clock::time_point deadline) {
     const auto last = first_line(files_.last);
     if (is_segment(name_) && is_segment(last) && name_.substr(8) > last.substr(8)) return at_end();
+    if (take_prefetched()) return 0;
     const auto status = try_to_get(archive_get(request_), missing, deadline);
     const int major = data_major(data_dir_);
     if (status == 0 || major == 0) return status;
@@ -223,6 +225,20 @@ class StrictRequest {
   }
 
  private:
+  bool take_prefetched() const {
+    const auto file = files_.prefetched + "/" + name_;
+    while (is_there(file + RecoveryFiles::unfinished) && Clock::now() < prefetch_deadline_)
+      ::poll(nullptr, 0, 2);
+
+    std::error_code failure;
+    fs::rename(file, request_.target, failure);
+    if (failure != std::errc::cross_device_link) return !failure;
+    const bool copied =
+        fs::copy_file(file, request_.target, fs::copy_options::overwrite_existing, failure);
+    fs::remove(file, failure);
+    return copied;
+  }
+
   // The file is damaged, unless it has just arrived. It is no use to wait as for an outage.
   std::optional<int> unreadable(const std::string& file) {
     constexpr int most_failures = 5;
@@ -296,6 +312,7 @@ class StrictRequest {
   }
 
   const WalRequest& request_;
+  Clock::time_point prefetch_deadline_;
   const std::string& name_;
   RecoveryFiles files_;
   fs::path data_dir_;
@@ -307,11 +324,12 @@ class StrictRequest {
 RecoveryFiles::RecoveryFiles(const std::string& config)
     : last(config + ".last-wal"),
       ends_at_gap(config + ".ends-at-gap"),
-      complete(config + ".complete") {}
+      complete(config + ".complete"),
+      prefetched(config + ".prefetched") {}
 
 int get_wal(const WalRequest& request, const WalLimits& limits) {
   if (request.promotion.empty()) {
-    StrictRequest strict(request);
+    StrictRequest strict(request, limits);
     return insist(request.name, limits, [&](auto deadline) { return strict.attempt(deadline); });
   }
   const auto own = fs::path(request.target).parent_path();

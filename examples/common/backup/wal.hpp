@@ -24,6 +24,8 @@ struct WalLimits {
   // In the recovery of a new cluster: the time for all attempts to get a file, and the pause
   // between two attempts.
   Time attempts = std::chrono::minutes(10), pause = std::chrono::seconds(5);
+  // How long such a recovery waits for a download in RecoveryFiles::prefetched.
+  Time prefetch = std::chrono::minutes(1);
   // In a new or upgraded cluster: how long archive_command waits until the stanza fits the data.
   Time preparation = std::chrono::seconds(30);
   // The pause between two attempts of archive_command, and of a promotion that needs a file.
@@ -36,6 +38,10 @@ struct RecoveryFiles {
   std::string last;         // names a segment; later ones count as missing
   std::string ends_at_gap;  // if it exists, a gap counts as the end of the archive
   std::string complete;     // get_wal() creates it when the server has read all WAL that it can get
+  // A directory with segments from the repository, which get_wal() takes. While a segment is being
+  // downloaded, its name ends with `unfinished`.
+  std::string prefetched;
+  static constexpr const char* unfinished = ".unfinished";
 };
 
 // Gets a WAL file for PostgreSQL. Returns the exit status: 0 if the file is there, 1 if the
