@@ -301,18 +301,19 @@ bool becomes_leader(const std::string& directory, pid_t agent) {
   const auto set_aside = [](const std::string& name) {
     return name.starts_with("data.failed-") || name.starts_with("data.found-");
   };
+  auto pause = 10ms;
   for (std::size_t shown = 0;;) {
     const bool gave_up = std::ranges::any_of(spilo::pg::names_in(directory), set_aside);
-    const bool ended = wait_for(agent, 10ms).has_value();
+    const bool ended = wait_for(agent, pause).has_value();
     const auto log = read_text(directory + "/spilod.log");
     fmt::print(stderr, "{}", log.substr(std::min(shown, log.size())));
     shown = log.size();
 
     if (gave_up || ended) return false;
     const auto server = spilo::pg::read_postmaster_file(directory + "/data");
-    if (server && server->status == "ready" && !fs::exists(directory + "/data.creating") &&
-        run(spiloctl(directory + "/node.yml", {"dsn"}), 20s).ok())
-      return true;
+    if (!server || server->status != "ready" || fs::exists(directory + "/data.creating")) continue;
+    if (run(spiloctl(directory + "/node.yml", {"dsn"}), 20s).ok()) return true;
+    pause = std::min(pause * 2, 500ms);
   }
 }
 
