@@ -13,4 +13,14 @@ if(SPILO_BUILD_PROGRAMS)
   # This test only checks that the benchmark works. The measured times do not matter.
   add_test(NAME bench_smoke COMMAND spilo_bench --store sqlite --rounds 1 --only switchover)
   set_tests_properties(bench_smoke PROPERTIES LABELS slow TIMEOUT 900 COST 30)
+
+  # features/run.py calls the libraries through these programs. Python and Go cannot use a library that was built with a sanitizer.
+  if(NOT SPILO_SANITIZE)
+    add_executable(spilo-bench-caller features/caller.cpp)
+    target_link_libraries(spilo-bench-caller PRIVATE spilo::client spilo::election spilo::etcd spilo_warnings)
+    spilo_c_program(spilo-bench-c-caller features/caller.c spilo::c)
+    add_test(NAME bench_features COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/features/run.py $<TARGET_FILE_DIR:spilod> --smallest)
+    set_tests_properties(bench_features PROPERTIES LABELS slow TIMEOUT 1500 COST 120)
+    spilo_long(bench_features)
+  endif()
 endif()

@@ -1,0 +1,7 @@
+module caller
+
+go 1.19
+
+require spilo v0.0.0
+
+replace spilo => ../../../../libspilo/go
