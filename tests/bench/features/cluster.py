@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -100,6 +100,9 @@ class Cluster(contextlib.ExitStack):
     def rest(self, method: str, path: str, body: object = None, node: str = "") -> str:
         return request(self.rest_ports[node or self.leader], method, path, body)
 
+    def ask_all(self, path: str) -> str:
+        return "".join(self.rest("GET", path, node=node) for node in NODES)
+
     def status(self, node: str) -> Any:
         return json.loads(self.rest("GET", "/patroni", node=node))
 
@@ -128,11 +131,13 @@ class Cluster(contextlib.ExitStack):
         found = json.loads(request(self.store_port, "POST", "/v3/kv/range", body)).get("kvs")
         return found and json.loads(base64.b64decode(found[0]["value"]))
 
-    def put(self, key: str, value: object) -> int:
-        """Returns the store's new revision."""
-        text = json.dumps(value, separators=(",", ":"))
-        body = {"key": in_base64(PREFIX + key), "value": in_base64(text)}
-        answer = json.loads(request(self.store_port, "POST", "/v3/kv/put", body))
+    def put(self, values: Mapping[str, object]) -> int:
+        """Writes up to 128 keys at once, and returns the store's new revision."""
+        puts = [
+            {"request_put": {"key": in_base64(PREFIX + key), "value": in_base64(json.dumps(value))}}
+            for key, value in values.items()
+        ]
+        answer = json.loads(request(self.store_port, "POST", "/v3/kv/txn", {"success": puts}))
         return int(answer["header"]["revision"])
 
     # ---- PostgreSQL alone

@@ -56,7 +56,7 @@ def asked(verb: str, path: str) -> Prepare:
         accept = ["sh", "-c", '"$@" || [ $? = 4 ]', "-"] if verb == "doctor" else []  # findings
         return trial.via.choose(
             spiloctl=[[*accept, *cluster.spiloctl(verb, "demo")]],
-            rest=lambda: "".join(cluster.rest("GET", path, node=node) for node in NODES),
+            rest=lambda: cluster.ask_all(path),
             library=verb,
             baseline=[cluster.patronictl(verb, "demo")],
         )
@@ -70,7 +70,7 @@ def watch(trial: Trial) -> Action | None:
 
     def write() -> tuple[str, int]:
         state = f"change{next(serial)}"
-        return state, cluster.put("members/watched", inputs.absent_member(state))
+        return state, cluster.put({"members/watched": inputs.absent_member(state)})
 
     def seen(state: str) -> str:
         while state not in read_line(watcher):
@@ -104,7 +104,7 @@ def edit_config(trial: Trial) -> Action | None:
         return bool(int(output_of(cluster.psql(node, show))) == wanted)
 
     # Otherwise the next measurement would compete with the nodes for the CPUs.
-    trial.cleanup.callback(until, lambda: all(map(is_applied, NODES)))
+    trial.cleanup.callback(until, lambda: all(map(is_applied, NODES)), 0.1)
     return trial.via.choose(
         spiloctl=[cluster.spiloctl(*words)],
         rest=lambda: cluster.rest("PATCH", "/config", patch),
@@ -139,9 +139,9 @@ def sessions(*options: str) -> Prepare:
             case when wait_event_type = 'Lock' then pg_blocking_pids(pid) end from pg_stat_activity"""
         return trial.via.choose(
             spiloctl=[cluster.spiloctl("sessions", *options)],
-            rest=lambda: cluster.rest("GET", "/backends"),
+            rest=lambda: cluster.ask_all("/backends"),
             library="sessions",
-            baseline=[cluster.psql(cluster.leader, statement)],
+            baseline=[cluster.psql(node, statement) for node in NODES],
         )
 
     return prepare

@@ -28,8 +28,10 @@ def absent_member(state: str) -> dict[str, object]:
 
 
 def add_members(cluster: Cluster, items: range, chance: random.Random) -> None:
-    for item in items:
-        cluster.put(f"members/{word(chance)}_{item}", absent_member("stopped"))
+    for first in range(0, len(items), 100):
+        names = [f"members/{word(chance)}_{item}" for item in items[first : first + 100]]
+        cluster.put(dict.fromkeys(names, absent_member("stopped")))
+    until(lambda: cluster.rest("GET", "/cluster").count(MARK) >= items.stop)
 
 
 def add_parameters(cluster: Cluster, items: range, chance: random.Random) -> None:
@@ -47,7 +49,7 @@ def add_history(cluster: Cluster, items: range, chance: random.Random) -> None:
         cluster.settle()
     now = datetime.now(timezone.utc).isoformat()
     lines = [[item + 2, chance.getrandbits(40), word(chance), now, "n1"] for item in items]
-    cluster.put("history", lines + cluster.get("history"))
+    cluster.put({"history": lines + cluster.get("history")})
     until(lambda: cluster.rest("GET", "/history").count(MARK) >= items.stop)
 
 
@@ -57,7 +59,7 @@ def add_events(cluster: Cluster, items: range, chance: random.Random) -> None:
     command = {"time": now, "kind": "command", "what": "reload", "outcome": "done", "user": "app"}
     stored = cluster.get("events")
     stored["events"] += [{**command, "reason": word(chance)} for _ in items]
-    cluster.put("events", stored)
+    cluster.put({"events": stored})
     until(lambda: cluster.rest("GET", "/events").count(MARK) >= items.stop)
 
 
@@ -104,7 +106,7 @@ def add_data_to_backup(cluster: Cluster, items: range, chance: random.Random) ->
 
 # A time that has a large fixed part shows its growth only between two large sizes.
 MEMBERS = Input("further members", (2, 100, 400), add_members)
-PARAMETERS = Input("parameters", (20, 1000, 4000), add_parameters, rounds=5)
+PARAMETERS = Input("parameters", (20, 500, 2000), add_parameters, rounds=5)
 HISTORY = Input("timelines", (10, 1000, 4000), add_history)
 EVENTS = Input("events", (10, 90), add_events)
 SESSIONS = Input("sessions", (10, 100, 400), sessions_that_run("select 1"))
