@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include <algorithm>
+#include <unordered_set>
 
 #include "control/base/member_word.hpp"
 #include "runtime/event_store.hpp"
@@ -28,16 +28,16 @@ Reason reason_of_no_list(const Result<Answer>& answer) {
   return reason_of(*answer) == Reason::member_denied ? Reason::member_denied : Reason::unavailable;
 }
 
+// Each waiter is blocked by all waiters before it, so a long queue names each process many times.
 void keep_blocked(json::Array& rows) {
-  json::Array involved;
+  std::unordered_set<std::int64_t> involved;
   for (const auto& row : rows)
     if (const auto* list = row.find("blocked_by"); list != nullptr && list->is_array()) {
-      const auto& blockers = *list->as_array();
-      involved.insert(involved.end(), blockers.begin(), blockers.end());
-      involved.emplace_back(row.get_int("pid").value_or(0));
+      for (const auto& pid : *list->as_array()) involved.insert(pid.as_int().value_or(0));
+      involved.insert(row.get_int("pid").value_or(0));
     }
   std::erase_if(rows, [&](const json::Value& row) {
-    return std::ranges::count(involved, json::Value(row.get_int("pid").value_or(0))) == 0;
+    return !involved.contains(row.get_int("pid").value_or(0));
   });
 }
 
