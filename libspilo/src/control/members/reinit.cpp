@@ -70,6 +70,15 @@ std::optional<Report> judge_new_replica(Awaited& one,
                             one.diagnosis)};
 }
 
+// The progress of a copy is not in the store, so the members are also asked once a second. A server
+// that has just started usually streams much sooner.
+Duration until_next_question(const std::vector<Awaited>& waiting, TimePoint now) {
+  const auto has_just_started = [now](const Awaited& one) {
+    return !one.start.time.empty() && now < one.start.seen + 1s;
+  };
+  return std::ranges::any_of(waiting, has_just_started) ? 50ms : 1000ms;
+}
+
 // Returns the outcome of the copy. Nothing: the copy, or the start after it, goes on.
 std::optional<Report> judge_copy(Caller& caller,
                                  Awaited& one,
@@ -154,8 +163,8 @@ void await_reinit(Cluster& cluster,
       caller.run_until([] { return false; }, std::min(until, caller.in(1s)));
       continue;
     }
-    // The progress of a copy is not in the store, so also ask the members once a second.
-    caller.wait(cluster.changed(seen, std::min(until, caller.in(1s)))).value();
+    const TimePoint next = caller.in(until_next_question(waiting, caller.clock().now()));
+    caller.wait(cluster.changed(seen, std::min(until, next))).value();
   }
   if (waiting.empty()) return;
 
