@@ -63,8 +63,10 @@ Table table_of(const pg::Rows& rows, Format format, bool compat) {
   const bool for_programs = format == Format::json || format == Format::yaml;
   Table table;
   for (const auto& column : rows.columns()) table.columns.push_back({column.name});
+  table.rows.reserve(rows.all().size());
   for (const auto& row : rows.all()) {
     auto& cells = table.rows.emplace_back();
+    cells.reserve(row.size());
     for (std::size_t i = 0; i < row.size(); ++i) {
       const auto type = rows.columns()[i].type;
       cells.push_back(for_programs ? structured(row[i], type) : shown(row[i], type, compat));
