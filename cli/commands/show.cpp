@@ -232,7 +232,7 @@ Exit dsn(App& app, const VerbOptions& options) {
 Exit rules(App& app, const VerbOptions& options) {
   Table table;
   table.columns = {{"Rule"}, {"What it means"}};
-  for (const auto& rule : ha::rules()) {
+  for (const auto& rule : ha::all_rules()) {
     std::vector<json::Value> row;
     row.emplace_back(std::string(rule.name));
     row.emplace_back(std::string(rule.sentence));
@@ -243,8 +243,8 @@ Exit rules(App& app, const VerbOptions& options) {
     return Exit::done;
   }
   std::size_t width = 0;
-  for (const auto& rule : ha::rules()) width = std::max(width, rule.name.size());
-  for (const auto& rule : ha::rules())
+  for (const auto& rule : ha::all_rules()) width = std::max(width, rule.name.size());
+  for (const auto& rule : ha::all_rules())
     app.say(fmt::format("{:<{}}  {}", rule.name, width, rule.sentence));
   return Exit::done;
 }

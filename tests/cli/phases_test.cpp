@@ -63,7 +63,7 @@ TEST_CASE("a phase is shown with its time since the first one") {
 }
 
 TEST_CASE("every rule in the table of phases exists") {
-  const auto rules = ha::rules();
+  const auto rules = ha::all_rules();
   for (const auto& name : phase_rules()) {
     CAPTURE(name);
     CHECK(std::any_of(rules.begin(), rules.end(), [&](const auto& r) { return r.name == name; }));

@@ -585,7 +585,7 @@ TEST_CASE("decide: a replica tells which member has the same slot name") {
 
 TEST_CASE("rules: every name is unique and has a sentence") {
   std::vector<std::string_view> names;
-  for (const auto& rule : ha::rules()) {
+  for (const auto& rule : ha::all_rules()) {
     CHECK(rule.sentence.size() > 10);
     CHECK(rule.sentence.ends_with("."));
     names.push_back(rule.name);

@@ -36,6 +36,15 @@ mapfile -t below_control < <(find libspilo backends -name '*.?pp' -not -path '*/
 rule "only the front door, the status page and spiloctl use control" 'include "control/' "${below_control[@]}"
 rule "the pure layers include only each other" \
   'include "(spilo/)?(config|front|guard|net|node|os|pg|ports|rest|runtime)/' "${pure[@]}"
+mapfile -t ha < <(find libspilo/src/ha -name '*.?pp')
+above=none
+for folder in rules duties sync act writers data lease server site store base; do
+  rule "ha/$folder uses only the folders below it" "include \"(ha/)?($above)/|^[^/]*\b($above)::" libspilo/src/ha/"$folder"/*
+  above+="|$folder"
+done
+rule "each folder of ha writes only through its own \`owned\`" '::owned\b' "${ha[@]}"
+mapfile -t beside_gate < <(find libspilo/src/ha -mindepth 2 -name '*.?pp' -not -path '*/act/*')
+rule "only ha/act requests or releases the lock" '\b(Acquire|Release)Lock( \w+)?[{(;]' "${beside_gate[@]}"
 rule "runtime knows the machine only through ports" 'include "os/' "${runtime[@]}"
 rule "a private header is included by its path below libspilo/src" 'include "\.\./(.*libspilo/src/)' "${all[@]}"
 rule "the library includes nothing of spiloctl" 'include "cli/' "${library[@]}"
@@ -82,7 +91,6 @@ rule "comments name their subject: a replica, the old primary, the operator" \
   '//(.*[^`])?\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b|//(.*[.:])? Who [a-z]|//.*\bheirs?\b' "${all[@]}"
 rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b' "${pages[@]}"
 tests/tidy/links.py "${pages[@]}" || bad=1
-tests/tidy/ha_structure.py . || bad=1
 tests/tidy/pg_structure.py . || bad=1
 for header in "${public[@]}" libspilo/include/spilo/*.h; do
   grep -qF "| \`${header#libspilo/include/}\` |" libspilo/include/spilo/README.md && continue

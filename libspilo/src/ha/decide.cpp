@@ -11,23 +11,23 @@ namespace {
 // lock, running tasks and operators' requests. The last tables are about the life of the server in
 // each role.
 const std::array tables = {
-    &lease_rules,      // another node leads; the lease has expired, or nearly
-    &stop_rules,       // the agent was told to stop
-    &lock_rules,       // waiting for facts; the wrong cluster; taking our own lock again
-    &operator_rules,   // a task is running; restart and reinitialize
-    &bootstrap_rules,  // an empty data directory; a cluster that does not exist yet
-    &crash_rules,      // the server is down or hung
-    &primary_rules,    // holding the lock: switchover, keeping, promoting
-    &race_rules,       // no node holds it
-    &replica_rules,    // another node holds it
+    &rules::lease_rules,      // another node leads; the lease has expired, or nearly
+    &rules::stop_rules,       // the agent was told to stop
+    &rules::lock_rules,       // waiting for facts; the wrong cluster; taking our own lock again
+    &rules::operator_rules,   // a task is running; restart and reinitialize
+    &rules::bootstrap_rules,  // an empty data directory; a cluster that does not exist yet
+    &rules::crash_rules,      // the server is down or hung
+    &rules::primary_rules,    // holding the lock: switchover, keeping, promoting
+    &rules::race_rules,       // no node holds it
+    &rules::replica_rules,    // another node holds it
 };
 
 // Returns the first rule that decides.
-const RuleEntry& apply_rules(Plan& plan) {
+const rules::RuleEntry& apply_rules(Plan& plan) {
   for (const auto& table : tables)
     for (const auto& rule : (*table)())
       if (rule.apply(plan)) return rule;
-  static constexpr RuleEntry waiting{"waiting", "", nullptr};
+  static constexpr rules::RuleEntry waiting{"waiting", "", nullptr};
   plan.say("waiting for the next event");
   return waiting;
 }
@@ -44,11 +44,11 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   Plan plan(identity, facts, memory);
   site::note_followed_server(plan, plan.memory);
   lease::note_told_pause(plan, plan.memory);
-  gather(plan);
-  if (data::remember_cluster(plan, plan.memory)) request_reload(plan.memory, false);
-  answer_failsafe(plan);
-  serve_requests(plan);
-  ask_failsafe(plan);
+  duties::gather(plan);
+  if (data::remember_cluster(plan, plan.memory)) duties::request_reload(plan.memory, false);
+  duties::answer_failsafe(plan);
+  rules::serve_requests(plan);
+  duties::ask_failsafe(plan);
   sync::watch_standbys(plan);
   writers::ask_servers_of_pause(plan, plan.memory);
   writers::check_silence(plan, plan.memory);
@@ -57,18 +57,18 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
 
   const auto& rule = apply_rules(plan);
 
-  refuse_unserved(plan);
-  call_back(plan);
-  keep_books(plan);
+  rules::refuse_unserved(plan);
+  duties::call_back(plan);
+  duties::keep_books(plan);
   sync::keep_gate(plan);
-  publish(plan);
+  duties::publish(plan);
   if (plan.deadline && *plan.deadline != TimePoint{}) plan.wake_at(*plan.deadline);
 
   const bool overdue = plan.outcome == Outcome::needs_leader && election_is_overdue(plan);
   const auto outcome = overdue ? Outcome::needs_operator : plan.outcome;
-  const bool logged = rule.logged == Logged::each || concerns_operator(outcome);
+  const bool logged = rule.logged == rules::Logged::each || concerns_operator(outcome);
   return Decision{.effects = std::move(plan.effects),
-                  .memory = std::move(plan.memory),
+                  .memory = std::move(plan.next),
                   .wake_at = plan.wake,
                   .rule = rule.name,
                   .summary = std::move(plan.summary),
@@ -78,7 +78,7 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
                   .outcome = outcome};
 }
 
-std::span<const NamedRule> rules() noexcept {
+std::span<const NamedRule> all_rules() noexcept {
   static const auto all = [] {
     std::vector<NamedRule> named;
     for (const auto& table : tables)

@@ -8,6 +8,8 @@
 namespace spilo::ha {
 namespace {
 
+constexpr Owner<AgentFacts> owned;
+
 void add(Update&, Woke&) {}
 
 // ---- the agent and its operator ----------------------------------------------------------------
@@ -17,11 +19,11 @@ void add(Update& u, StopAsked&) {
   const auto& last = u.f.last_task;
   if (!u.f.stop_requested && last && last->failure && last->task.kind == TaskKind::stop)
     server::forget_last_task(u);
-  u.facts.stop_requested = true;
+  owned(u.facts).stop_requested = true;
 }
 
 void add(Update& u, OperatorAsked& event) {
-  u.facts.requests.push_back(std::move(event.request));
+  owned(u.facts).requests.push_back(std::move(event.request));
 }
 
 void add(Update& u, IdentityChanged& event) {
@@ -34,12 +36,12 @@ void add(Update& u, GuardDied&) {
 }
 
 void add(Update& u, GuardReady& event) {
-  u.facts.in_flight.erase(InFlight::guard);
+  owned(u.facts).in_flight.erase(InFlight::guard);
   lease::note_guard(u, std::move(event));
 }
 
 void add(Update& u, WatchdogSet& event) {
-  u.facts.watchdog_margin = event.margin;
+  lease::note_watchdog(u, event.margin);
 }
 
 // ---- the session and the reads -----------------------------------------------------------------
@@ -65,34 +67,34 @@ void add(Update& u, SessionLost& event) {
 }
 
 void add(Update& u, ReadFailed& event) {
-  u.facts.in_flight.erase(InFlight::read_cluster);
+  owned(u.facts).in_flight.erase(InFlight::read_cluster);
   store::note_failed_read(u, event.error);
 }
 
 void forget_last_tenure(Update& u) {
   data::forget_leading(u);
-  forget_status(u);
+  duties::forget_status(u);
 }
 
 // This node has got the lock, as the store's answer or a later read shows.
 void begin_tenure(Update& u) {
   if (u.f.cluster && !u.f.cluster->leader) forget_last_tenure(u);
-  take_over_positions(u, u.restored());
+  duties::take_over_positions(u, u.restored());
   writers::note_grant(u);
 }
 
 void add(Update& u, ClusterRead& event) {
-  u.facts.in_flight.erase(InFlight::read_cluster);
+  owned(u.facts).in_flight.erase(InFlight::read_cluster);
   auto& view = event.view;
   if (!store::accepts_read(u, view)) return;
   lease::note_pending_release(u, view);
   lease::note_claim(u, view);
 
   const auto found = store::compare_read(u, view);
-  if (found.reconfigure) forget_applied_config(u);
+  if (found.reconfigure) duties::forget_applied_config(u);
   if (found.went_back) {
-    forget_published(u);
-    forget_status(u);
+    duties::forget_published(u);
+    duties::forget_status(u);
     writers::note_forgotten_leader(u, found.forgotten_leader);
   }
   const bool other_leads = view.leader && view.leader->holder != u.id.node;
@@ -100,7 +102,7 @@ void add(Update& u, ClusterRead& event) {
   if (lease::note_read(u, view, found.went_back)) begin_tenure(u);
   // Our release of the lock has taken effect, even if its answer was lost.
   if (other_leads && u.mem.handover && !u.f.task) {
-    end_handover(u);
+    rules::end_handover(u);
     lease::stand_down(u);
   }
   writers::note_leader(u, view);
@@ -111,7 +113,7 @@ void add(Update& u, ClusterRead& event) {
   site::note_read(u, view, u.f.node && u.f.node->accepts_writes() && holds_lock(u.id, u.f));
 
   const bool was_paused = store::is_paused(u.f);
-  if (store::keep_read(u, std::move(view))) forget_applied_config(u);
+  if (store::keep_read(u, std::move(view))) duties::forget_applied_config(u);
   store::compare_with_last_run(u);
   if (was_paused && !store::is_paused(u.f)) lease::forget_expired_lease(u);
   writers::note_servers_of_pause(u, store::is_paused(u.f));
@@ -120,50 +122,50 @@ void add(Update& u, ClusterRead& event) {
 // ---- our writes --------------------------------------------------------------------------------
 
 void add(Update& u, LockAcquired& event) {
-  u.facts.in_flight.erase(InFlight::acquire);
+  owned(u.facts).in_flight.erase(InFlight::acquire);
   begin_tenure(u);
   lease::note_grant(u, event);
   data::note_grant(u);
   sync::note_grant(u, event);
-  retain_forgotten_slots(u);
+  duties::retain_forgotten_slots(u);
   store::note_grant(u, std::move(event));
 }
 
 void add(Update& u, LockRefused& event) {
-  u.facts.in_flight.erase(InFlight::acquire);
+  owned(u.facts).in_flight.erase(InFlight::acquire);
   store::note_change(u);
   lease::note_refusal(u, event.error);
 }
 
 void add(Update& u, LockReleased&) {
-  u.facts.in_flight.erase(InFlight::release);
+  owned(u.facts).in_flight.erase(InFlight::release);
   lease::note_release(u);
-  end_handover(u);
+  rules::end_handover(u);
   store::note_release(u);
 }
 
 void add(Update& u, ReleaseFailed& event) {
-  u.facts.in_flight.erase(InFlight::release);
+  owned(u.facts).in_flight.erase(InFlight::release);
   lease::note_failed_release(u, event.error);
   store::note_change(u);
   if (!event.error.is(errc::conflict)) store::note_failure(u, event.error);
 }
 
 void add(Update& u, Written& event) {
-  u.facts.in_flight.erase(event.kind);
+  owned(u.facts).in_flight.erase(event.kind);
   store::note_write(u, event);
-  if (event.kind == InFlight::publish) note_published(u, event.session, false);
-  if (event.kind == InFlight::status) note_status_write(u, &event);
+  if (event.kind == InFlight::publish) duties::note_published(u, event.session, false);
+  if (event.kind == InFlight::status) duties::note_status_write(u, &event);
   if (event.kind == InFlight::initialize) lease::note_claim_write(u, event);
   if (event.kind == InFlight::sync) sync::note_version(u, event.version);
 }
 
 void add(Update& u, WriteFailed& event) {
-  u.facts.in_flight.erase(event.kind);
+  owned(u.facts).in_flight.erase(event.kind);
   store::note_failed_write(u, event);
   const bool certain = is_certain(event.error);
-  if (event.kind == InFlight::publish) note_published(u, {}, true);
-  if (event.kind == InFlight::status) note_status_write(u, nullptr);
+  if (event.kind == InFlight::publish) duties::note_published(u, {}, true);
+  if (event.kind == InFlight::status) duties::note_status_write(u, nullptr);
   if (event.kind == InFlight::initialize) lease::note_failed_claim(u);
   if (event.kind == InFlight::sync && !certain) sync::note_version(u, {});
   if (event.kind == InFlight::failsafe_key && certain) lease::note_refused_list(u.memory);
@@ -176,11 +178,11 @@ void add(Update& u, PostgresChanged&) {
 }
 
 void add(Update& u, ObservationAsked&) {
-  u.facts.observation_asked_at = u.now;
+  server::note_wanted_observation(u);
 }
 
 void add(Update& u, PostgresObserved& event) {
-  u.facts.in_flight.erase(InFlight::observe);
+  owned(u.facts).in_flight.erase(InFlight::observe);
   const auto& view = event.view;
   server::note_observation(u, view);
   lease::note_observation(u, view);
@@ -188,12 +190,12 @@ void add(Update& u, PostgresObserved& event) {
   writers::note_observation(u, view);
   writers::note_lost_stream(u, view);
   sync::note_observation(u, view);
-  note_lost_copies(u, view);
+  rules::note_lost_copies(u, view);
   // A reload removes a person's value from postgresql.auto.conf. Otherwise the promotion would
   // remove it, and would have to wait for the checkpointer.
   if (view.sync_names_emptied && !(u.f.node && u.f.node->sync_names_emptied))
-    request_reload(u.memory, false);
-  u.facts.node = std::move(event.view);
+    duties::request_reload(u.memory, false);
+  server::keep_observation(u, std::move(event.view));
   store::compare_with_last_run(u);
   if (u.mem.remembered.newest_grant == 0)  // this run has made no notes yet
     writers::recall_servers_of_pause(u, u.f.node->remembered);
@@ -206,30 +208,31 @@ void add(Update& u, TaskDone& event) {
   site::note_task(u, done);
   data::note_task(u, done);
   sync::note_task(u, done);
-  note_copied_slots(u, done);
-  note_reinitialization(u, done);
+  rules::note_copied_slots(u, done);
+  rules::note_reinitialization(u, done);
 }
 
 void add(Update& u, SyncNamesSet& event) {
-  u.facts.in_flight.erase(InFlight::sync_names);
+  owned(u.facts).in_flight.erase(InFlight::sync_names);
   sync::note_names(u, event.done);
   server::note_change(u);
 }
 
 void add(Update& u, GateSet& event) {
-  u.facts.in_flight.erase(InFlight::gate);
+  owned(u.facts).in_flight.erase(InFlight::gate);
   sync::note_gate(u, event.closed);
 }
 
 void add(Update& u, SlotsSynced&) {
-  u.facts.in_flight.erase(InFlight::slots);
+  owned(u.facts).in_flight.erase(InFlight::slots);
 }
 
 // ---- other servers and agents ------------------------------------------------------------------
 
 void add(Update& u, LastPrimaryAnswered& event) {
   if (!event.after_pause.empty()) return writers::note_role_after_pause(u, event);
-  u.facts.in_flight.erase(event.outside ? InFlight::ask_outside : InFlight::ask_last_primary);
+  owned(u.facts).in_flight.erase(event.outside ? InFlight::ask_outside
+                                               : InFlight::ask_last_primary);
   event.outside ? site::note_answer(u, event) : writers::note_answer(u, std::move(event));
 }
 
@@ -252,7 +255,7 @@ void add(Update& u, FailsafeHeard& event) {
     }
     writers::note_address(u, question);
   }
-  u.facts.failsafe_questions.push_back(std::move(event.question));
+  owned(u.facts).failsafe_questions.push_back(std::move(event.question));
 }
 
 void add(Update& u, FailsafeAnswered& event) {
@@ -267,8 +270,8 @@ void add(Update& u, LeaderProbed& event) {
 void add(Update& u, PeerAnswered& event) {
   writers::note_first_answer(u, event.status);
   if (event.status.promised) writers::note_reported_promise(u.memory, u.now);
-  u.facts.asked.erase(event.status.node);
-  u.facts.peers[event.status.node] = std::move(event.status);
+  owned(u.facts).asked.erase(event.status.node);
+  owned(u.facts).peers[event.status.node] = std::move(event.status);
 }
 
 }  // namespace
@@ -277,11 +280,9 @@ void add_event(Update& u, Event& event) {
   if (u.mem.started_at == TimePoint{}) lease::start_anew(u);
   server::forget_called_off_stop(u);
   std::visit([&](auto& one) { add(u, one); }, event);
-  server::note_server_url(u.id, u.facts);
+  server::note_server_url(u);
   writers::note_overlap(u);
-  // The deadline of the agent's previous run counts only until this run has one.
-  if (u.f.guard_deadline != TimePoint{} && guard_deadline(u.id, u.f, u.mem))
-    u.facts.guard_deadline = TimePoint{};
+  lease::forget_earlier_deadline(u);
 }
 
 }  // namespace spilo::ha

@@ -136,6 +136,6 @@ struct NamedRule {
 };
 // All rules, in the order in which they are tried. If no rule decides, the decision has the name
 // "waiting". `spiloctl rules` prints this list.
-std::span<const NamedRule> rules() noexcept;
+std::span<const NamedRule> all_rules() noexcept;
 
 }  // namespace spilo::ha

@@ -45,7 +45,7 @@ Situation survey(const Identity& id,
 
 Plan::Plan(const Identity& identity, const Facts& known, const Memory& before)
     : Draft{before, store::local_config(identity, known)},
-      Inquiry(survey(identity, known, memory, local)) {
+      Inquiry(survey(identity, known, next, local)) {
   wake = now + t.loop_wait;
 }
 

@@ -76,7 +76,7 @@ bool Plan::backing_off() {
 }
 
 TaskId Plan::next_task_id() {
-  return memory.last_task_id = TaskId{static_cast<std::uint64_t>(mem.last_task_id) + 1};
+  return owned(memory).last_task_id = TaskId{static_cast<std::uint64_t>(mem.last_task_id) + 1};
 }
 
 void Plan::start(Task task) {

@@ -98,7 +98,7 @@ bool has_resumed(const ClusterView& cluster, const NodeName& member);
 bool told_its_data(const PeerStatus& peer);
 // Returns the last leader of this cluster. Empty: the store names none, and this node has seen
 // none.
-const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory) noexcept;
+const NodeName& last_leader(const ClusterView& cluster, const WritersMemory& memory) noexcept;
 bool runs_as_primary(const PeerStatus& peer) noexcept;
 
 // ---- tasks.cpp

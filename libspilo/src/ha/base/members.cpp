@@ -151,7 +151,7 @@ bool told_its_data(const PeerStatus& peer) {
   return peer.from_backup || (peer.reachable && !peer.has_more);
 }
 
-const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory) noexcept {
+const NodeName& last_leader(const ClusterView& cluster, const WritersMemory& memory) noexcept {
   return memory.last_leader.empty() ? cluster.term.holder : memory.last_leader;
 }
 

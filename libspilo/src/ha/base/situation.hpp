@@ -4,8 +4,7 @@
 //   Inquiry    can also ask other servers, and say why this node waits (inquiry.hpp).
 //   Plan       can also act (act/plan.hpp).
 //
-// `f` and `mem` are always const. Code writes only through the names `facts` and `memory`, and only
-// one folder writes each field. tests/tidy/ha_structure.py checks this.
+// Code reads through `f` and `mem`, and writes through `facts` and `memory` (owner.hpp).
 #pragma once
 
 #include <fmt/format.h>
@@ -13,6 +12,7 @@
 #include <algorithm>
 #include <optional>
 
+#include "base/owner.hpp"
 #include "ha/machine.hpp"
 
 namespace spilo::ha {
@@ -21,13 +21,16 @@ using namespace std::chrono_literals;
 
 // The state of a node while an event is added to it. Each owner changes its own fields.
 struct Update {
+  Update(Identity& of, Facts& known, Memory& noted) noexcept
+      : identity(of), facts(known), memory(noted), f(known), mem(noted) {}
+
   Identity& identity;
-  Facts& facts;
-  Memory& memory;
+  const Writable<Facts> facts;
+  const Writable<Memory> memory;
   const Identity& id = identity;
-  const Facts& f = facts;
-  const Memory& mem = memory;
-  const TimePoint now = facts.now;
+  const Facts& f;
+  const Memory& mem;
+  const TimePoint now = f.now;
 
   bool restored() const { return mem.restored_at != TimePoint{}; }
 };

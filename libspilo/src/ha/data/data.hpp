@@ -10,6 +10,8 @@
 
 namespace spilo::ha::data {
 
+inline constexpr Owner<DataMemory> owned;
+
 // Why a node may have to leave the free lock to others. prove_complete() judges all of them.
 enum class Doubt {
   lacks_commits,    // `sync` does not show that these data are complete
@@ -183,7 +185,7 @@ std::optional<std::vector<LogPosition>> losses_with_our_grant(const Situation& s
 // ---- notes.cpp
 // Collects what the data directory keeps about the cluster. Returns true if PostgreSQL must reload
 // its configuration because of this.
-bool remember_cluster(Inquiry& s, Memory& memory);
+bool remember_cluster(Inquiry& s, Writable<Memory> memory);
 
 // ---- older_data.cpp
 // Whether the files of this stopped server end before the last position of its standby cluster. The
@@ -204,10 +206,10 @@ std::string older_than_led(const Situation& s);
 void forget_leading(Update& u);
 // Notes what shows that the present data are older than those with which this node has led. Empty:
 // nothing does.
-void note_older_data(Memory& memory, std::string why);
+void note_older_data(Writable<Memory> memory, std::string why);
 // A timeline that the store does not know keeps other members from leading. So this node tells them
 // that its timeline belongs to no grant of the lock.
-void note_promotion_by_hand(Memory& memory);
+void note_promotion_by_hand(Writable<Memory> memory);
 // Notes where this node's log ends while the node leads. If the log ends earlier than before, the
 // data were replaced by older ones. Then keep the old position, which proves this. While the
 // cluster is paused, an operator may replace the data on purpose, so the new position counts.

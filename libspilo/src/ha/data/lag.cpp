@@ -24,7 +24,8 @@ Lsn least_to_lead(const Situation& s, Lsn end) {
 void note_heard_padding(Update& u, const FailsafeQuestion& question) {
   // A leader whose server hangs knows no padding.
   const bool repeats = question.optime == u.mem.optime_heard && !question.padding.empty();
-  if (question.optime > u.mem.optime_heard || repeats) u.memory.padding_heard = {question.padding};
+  if (question.optime > u.mem.optime_heard || repeats)
+    owned(u.memory).padding_heard = {question.padding};
 }
 
 }  // namespace spilo::ha::data

@@ -11,8 +11,11 @@ constexpr Duration forgotten_after = 1min;
 
 // Notes how new the store is, for the next run of this agent. The leader writes `status` at each
 // heartbeat after a commit, so its version is noted only if the file is written anyway.
-void note_status(const Situation& s, Memory& memory, const ClusterMemory& last, bool forgotten) {
-  auto& next = memory.remembered;
+void note_status(const Situation& s,
+                 Writable<Memory> memory,
+                 const ClusterMemory& last,
+                 bool forgotten) {
+  auto& next = owned(memory).remembered;
   // Without synchronous mode, only `status` shows that a backup is older than a new member.
   const bool written_anyway = next.newest_grant != last.newest_grant || next.sync != last.sync ||
                               (!forgotten && next.members != last.members);
@@ -36,19 +39,19 @@ bool shares_history(const Situation& s) {
 }
 
 // Notes that these data are a replica's: see waits_with_own_wal().
-void note_followed(const Situation& s, Memory& memory, const ClusterMemory& last) {
+void note_followed(const Situation& s, Writable<Memory> memory, const ClusterMemory& last) {
   if (s.leads_as_primary()) return;
   // A replica can also get all its WAL from an archive, so it need not stream.
   const bool follows =
       (s.leader_other || s.standby != nullptr) && s.node->running() && s.is_replica();
-  memory.remembered.followed = follows ? s.node->timeline : last.followed;
-  memory.remembered.followed_home = follows ? s.node->home : last.followed_home;
+  owned(memory).remembered.followed = follows ? s.node->timeline : last.followed;
+  owned(memory).remembered.followed_home = follows ? s.node->home : last.followed_home;
   // A cascading replica can also stream a timeline that a person has begun on its upstream.
   const auto* leader = s.leader_member();
   const bool of_leader = site::streams_from_outside(s) || (s.leader_other && leader != nullptr &&
                                                            leader->timeline == s.node->timeline);
   const bool streams = follows && s.standby != nullptr && s.node->streaming && of_leader;
-  memory.remembered.streamed = streams ? s.node->timeline : last.streamed;
+  owned(memory).remembered.streamed = streams ? s.node->timeline : last.streamed;
 }
 
 // Whether this replica has followed a member that a person has promoted beside the leader.
@@ -82,8 +85,8 @@ bool has_timeline_by_hand(Inquiry& s) {
          (s.is_primary() || has_left_leader(s));
 }
 
-void note_members_with_data(const Situation& s, Memory& memory) {
-  auto& seen = memory.members_seen;
+void note_members_with_data(const Situation& s, Writable<Memory> memory) {
+  auto& seen = owned(memory).members_seen;
   for (const auto& name : s.node->remembered.members) seen.try_emplace(name, s.now);
   // While there is no leader, forget no member: the store may have lost the keys of all members.
   // The keys in a restored store show neither that a node leads nor that a member has no data.
@@ -106,10 +109,10 @@ bool keeps_old_store_notes(const Situation& s) {
 }
 
 void note_keys_of_store(const Situation& s,
-                        Memory& memory,
+                        Writable<Memory> memory,
                         const ClusterMemory& last,
                         bool forgotten) {
-  auto& next = memory.remembered;
+  auto& next = owned(memory).remembered;
   const auto& term = s.cluster->term;
   const bool belongs = last.newest_grant != 0 || s.mem.shared_history || s.id.tags.nostream;
   next.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
@@ -130,15 +133,15 @@ bool has_proven_history(const Situation& s, const ClusterMemory& last) {
 }
 
 // Notes under which store these data were last up to date, and whether a person began a timeline.
-void note_origin_of_data(const Situation& s, Memory& memory, const ClusterMemory& last) {
-  auto& next = memory.remembered;
+void note_origin_of_data(const Situation& s, Writable<Memory> memory, const ClusterMemory& last) {
+  auto& next = owned(memory).remembered;
   const auto& term = s.cluster->term;
   // A standby also streams briefly from another timeline with the same number, but can't replay it.
   const auto reached = std::max(s.node->flushed, s.node->replayed);
   const bool proven = has_proven_history(s, last);
   // The first leader of a standby cluster in this store may get its WAL only from an archive.
   const bool first = s.standby != nullptr && s.lock_held && term.origin == s.f.session.str();
-  const bool current = std::exchange(memory.just_copied, false) || first ||
+  const bool current = std::exchange(owned(memory).just_copied, false) || first ||
                        (proven && reached >= s.cluster->status.optime);
   next.origin = current ? term.origin : last.origin;
   // A restored store keeps its origin, and the other notes no longer show the restore. So give kept
@@ -151,14 +154,14 @@ void note_origin_of_data(const Situation& s, Memory& memory, const ClusterMemory
   const auto by_hand = [&] { return own && own->what == Member::by_hand; };
   const bool caught_up = proven && current && s.leader_other;
   if (by_hand() && caught_up && !is_forgotten(s, s.node->timeline) && !on_other_branch(s))
-    memory.own_history.reset();
+    owned(memory).own_history.reset();
   const auto before = current ? TimelineId{} : last.by_hand;
   next.by_hand = by_hand() && is_forgotten(s, s.node->timeline) ? s.node->timeline : before;
 }
 
 // Notes which servers may have led: this node's own, and those of the other members.
-void note_possible_leaders(const Situation& s, Memory& memory, const ClusterMemory& last) {
-  auto& next = memory.remembered;
+void note_possible_leaders(const Situation& s, Writable<Memory> memory, const ClusterMemory& last) {
+  auto& next = owned(memory).remembered;
   const auto& server = *s.node;
   const bool leads =
       server.accepts_writes() && !server.start_time.empty() && s.now < safe_until(s.id, s.f, s.mem);
@@ -181,17 +184,17 @@ bool is_past_leaders_timeline(const Situation& s) {
          leader->timeline < s.node->timeline;
 }
 
-bool remember_cluster(Inquiry& s, Memory& memory) {
+bool remember_cluster(Inquiry& s, Writable<Memory> memory) {
   if (s.cluster == nullptr || s.node == nullptr) return false;
   // The next data may come from a backup, see may_be_backup(). An observation from before the end
   // of a copy does not show the new data.
   if (s.node->data_dir == NodeView::DataDir::empty && s.f.node_current()) {
-    memory.remembered.newest_grant = 0;
-    memory.shared_history = false;
-    if (!s.f.task) memory.own_history.reset();
+    owned(memory).remembered.newest_grant = 0;
+    owned(memory).shared_history = false;
+    if (!s.f.task) owned(memory).own_history.reset();
   }
   if (!s.is_initialized()) return false;
-  if (s.is_primary()) memory.had_primary_data = true;
+  if (s.is_primary()) owned(memory).had_primary_data = true;
   const auto& kept = s.node->remembered;
   if (!s.mem.own_history && has_timeline_by_hand(s)) note_promotion_by_hand(memory);
   note_members_with_data(s, memory);
@@ -202,22 +205,22 @@ bool remember_cluster(Inquiry& s, Memory& memory) {
     unite(losses, kept.losses);
   }
   const auto before = std::exchange(
-      memory.remembered,
+      owned(memory).remembered,
       ClusterMemory{.losses = std::move(losses), .from_outside = site::last_followed_outside(s)});
   const auto& last = before.newest_grant != 0 ? before : kept;
   if (shares_history(s)) {
     store::note_shared_history(memory);
-    memory.shared_history = true;
+    owned(memory).shared_history = true;
   }
   const bool forgotten = keeps_old_store_notes(s);
   note_keys_of_store(s, memory, last, forgotten);
   note_origin_of_data(s, memory, last);
-  memory.remembered.led_itself = s.f.led_itself;
-  memory.remembered.own_history = forgotten ? last.own_history : s.cluster->term.own_history;
+  owned(memory).remembered.led_itself = s.f.led_itself;
+  owned(memory).remembered.own_history = forgotten ? last.own_history : s.cluster->term.own_history;
   note_possible_leaders(s, memory, last);
   note_status(s, memory, last, forgotten);
   note_followed(s, memory, last);
-  std::erase_if(memory.members_seen, [&](const auto& one) {
+  std::erase_if(owned(memory).members_seen, [&](const auto& one) {
     return !s.mem.remembered.members.contains(one.first) && !kept.members.contains(one.first);
   });
   // A replica with the tag nostream gets no other task that would apply Task::own_wal_first.

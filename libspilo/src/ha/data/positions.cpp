@@ -30,65 +30,65 @@ bool promoted_by_hand(const Update& u, const NodeView& view) {
 }  // namespace
 
 void forget_leading(Update& u) {
-  u.memory.led_until = LogPosition{};
-  u.memory.led_home.clear();
-  u.memory.older_data.clear();
+  owned(u.memory).led_until = LogPosition{};
+  owned(u.memory).led_home.clear();
+  owned(u.memory).older_data.clear();
 }
 
-void note_older_data(Memory& memory, std::string why) {
-  memory.older_data = std::move(why);
+void note_older_data(Writable<Memory> memory, std::string why) {
+  owned(memory).older_data = std::move(why);
 }
 
-void note_promotion_by_hand(Memory& memory) {
-  memory.own_history = OwnHistory{.what = std::string(Member::by_hand)};
+void note_promotion_by_hand(Writable<Memory> memory) {
+  owned(memory).own_history = OwnHistory{.what = std::string(Member::by_hand)};
 }
 
 void note_observation(Update& u, const NodeView& view) {
   if (promoted_by_hand(u, view)) note_promotion_by_hand(u.memory);
   const bool paused = store::is_paused(u.f);
-  if (paused) u.memory.led_home.clear();
+  if (paused) owned(u.memory).led_home.clear();
   if (!view.accepts_writes() || !view.problem.empty() || !holds_lock(u.id, u.f)) return;
   const LogPosition end{view.timeline, view.flushed};
   if (!paused && is_older(end, u.mem.led_until, true)) return;
-  u.memory.led_until = end;
-  u.memory.led_home = view.home;
+  owned(u.memory).led_until = end;
+  owned(u.memory).led_home = view.home;
 }
 
 void note_task(Update& u, const FinishedTask& done) {
   const auto& task = done.task;
   if (server::has_kept_data(done))
-    u.memory.own_history = OwnHistory{.what = done.failure->detail(),
-                                      .term = u.f.cluster ? u.f.cluster->term.number : 0,
-                                      .compared_at = u.now,
-                                      .outside = task.upstream.remote};
+    owned(u.memory).own_history = OwnHistory{.what = done.failure->detail(),
+                                             .term = u.f.cluster ? u.f.cluster->term.number : 0,
+                                             .compared_at = u.now,
+                                             .outside = task.upstream.remote};
   if (done.failure) return;
   const bool joined = task.kind == TaskKind::clone || task.kind == TaskKind::rejoin;
-  if (joined || task.kind == TaskKind::promote) u.memory.own_history.reset();
+  if (joined || task.kind == TaskKind::promote) owned(u.memory).own_history.reset();
   // Now these data belong to the cluster, even if the leader is lost before this server is seen to
   // stream: see may_be_backup().
   if (joined && !task.upstream.conn_url.empty() && u.f.cluster && u.f.cluster->leader) {
-    u.memory.shared_history = true;
-    u.memory.just_copied = task.kind == TaskKind::clone || task.force;
+    owned(u.memory).shared_history = true;
+    owned(u.memory).just_copied = task.kind == TaskKind::clone || task.force;
   }
 }
 
 void note_heard_position(Update& u, const FailsafeQuestion& question) {
   note_heard_padding(u, question);
-  u.memory.optime_heard = std::max(u.mem.optime_heard, question.optime);
-  u.memory.optime_heard_in = question.term;
+  owned(u.memory).optime_heard = std::max(u.mem.optime_heard, question.optime);
+  owned(u.memory).optime_heard_in = question.term;
 }
 
 void note_read(Update& u, const ClusterView& view) {
   note_released_log(u, view.term);
   const auto& before = u.f.cluster;
-  if (before && replaces_position(view, *before, u.mem)) u.memory.optime_heard = Lsn{};
+  if (before && replaces_position(view, *before, u.mem)) owned(u.memory).optime_heard = Lsn{};
 }
 
 void note_grant(Update& u) {
   // This grant records the timeline of a primary that a person has promoted during a pause.
   const bool primary = u.f.node && u.f.node->role == NodeView::Role::primary;
   if (primary && u.mem.own_history && u.mem.own_history->promoted_by_hand())
-    u.memory.own_history.reset();
+    owned(u.memory).own_history.reset();
 }
 
 }  // namespace spilo::ha::data

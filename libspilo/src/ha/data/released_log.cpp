@@ -6,7 +6,7 @@ namespace spilo::ha::data {
 
 void note_released_log(Update& u, const Term& term) {
   if (term.released && term.end != Lsn{})
-    u.memory.released_log = {term.number, {term.end_timeline, term.end}};
+    owned(u.memory).released_log = {term.number, {term.end_timeline, term.end}};
 }
 
 bool shares_released_log(const Situation& s) {

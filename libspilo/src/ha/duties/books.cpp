@@ -2,7 +2,7 @@
 #include "duties/duties.hpp"
 #include "model/keys.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 namespace {
 
 void keep_history(Plan& plan) {
@@ -146,7 +146,7 @@ void tell_circle(Plan& plan) {
         "The tags replicatefrom let members follow each other in a circle, in which no WAL would "
         "arrive. So this node follows the leader, and not {}. Correct the tags",
         plan.id.tags.replicatefrom.str())});
-  plan.memory.circle_told = opens;
+  owned(plan.memory).circle_told = opens;
 }
 
 }  // namespace
@@ -187,4 +187,4 @@ void keep_books(Plan& plan) {
     write(plan, InFlight::failover, keys::failover, "{}", request.version);
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

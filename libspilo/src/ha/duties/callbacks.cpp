@@ -1,7 +1,7 @@
 // Runs the operator's callback scripts.
 #include "duties/duties.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 namespace {
 
 // The value of `last_callback_role` between on_start and on_role_change of a resumed primary.
@@ -18,7 +18,7 @@ void call_back(Plan& plan) {
   if (plan.node == nullptr || !plan.f.node_current() || plan.f.task) return;
   const bool running = plan.node->running();
   const std::string role(plan.server_role());
-  auto& last = plan.memory.last_callback_role;
+  auto& last = owned(plan.memory).last_callback_role;
   const auto say = [&](const char* action, const std::string& as) {
     // Insert the callback before the effect Exit, because nothing is started after Exit. on_stop is
     // often the last thing that an agent does.
@@ -58,7 +58,7 @@ void call_back(Plan& plan) {
   const bool slow =
       done->failure && done->failure->is(errc::timed_out) && starts_server(done->task.kind);
   if (slow && !running && !plan.node->down()) return;
-  plan.memory.last_callback_task = done->id;
+  owned(plan.memory).last_callback_task = done->id;
   // A former primary could not be started again. Its callback must now release what belongs to a
   // primary, such as an IP address, because another node might need it.
   const bool lost = done->failure && starts_server(done->task.kind) && plan.node->down();
@@ -94,4 +94,4 @@ void call_back(Plan& plan) {
   }
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

@@ -3,7 +3,7 @@
 #include "model/keys.hpp"
 #include "model/logical_consumers.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 namespace {
 
 // Passes a changed configuration to the Postgres port.
@@ -15,11 +15,11 @@ void apply_cluster_config(Plan& plan) {
         "The key `config` in the store can't be understood, so this node keeps its previous "
         "configuration. Replace the key: `spiloctl edit-config {} --replace FILE`",
         plan.id.scope.str())});
-    plan.memory.damage_told = cluster.config_version;
+    owned(plan.memory).damage_told = cluster.config_version;
   }
   const bool refused = plan.mem.restored_config != dcs::Version{};
-  if (refused &&
-      std::exchange(plan.memory.damage_told, cluster.config_version) != cluster.config_version)
+  if (refused && std::exchange(owned(plan.memory).damage_told, cluster.config_version) !=
+                     cluster.config_version)
     plan.emit(Warn{store::old_config_problem(plan)});
   const bool changed = plan.mem.config_applied != cluster.config_version ||
                        plan.mem.unlisted_applied != cluster.status.unlisted_slots;
@@ -28,34 +28,34 @@ void apply_cluster_config(Plan& plan) {
     auto config = *cluster.config;
     config.logical_slots = copied_slots(config, cluster.status);
     plan.emit(Configure{std::move(config)});
-    plan.memory.unlisted_applied = cluster.status.unlisted_slots;
-    plan.memory.config_applied = cluster.config_version;
-    plan.memory.reload_due = true;
+    owned(plan.memory).unlisted_applied = cluster.status.unlisted_slots;
+    owned(plan.memory).config_applied = cluster.config_version;
+    owned(plan.memory).reload_due = true;
   }
   // Without a configuration the mode comes from `sync`: see local_config(). The Postgres port sets
   // synchronous_standby_names only if it knows this mode, too.
   if (!cluster.config && plan.config.synchronous_mode && plan.id.last_config.is_null() &&
-      !std::exchange(plan.memory.sync_assumed, true)) {
+      !std::exchange(owned(plan.memory).sync_assumed, true)) {
     auto assumed = parse_dynamic_config(plan.id.bootstrap_dcs).value_or(DynamicConfig{});
     assumed.synchronous_mode = true;
     assumed.quorum_mode = plan.config.quorum_mode;
     assumed.document = json::Value();  // it must not be saved as the cluster's configuration
     plan.emit(Configure{std::move(assumed)});
-    plan.memory.reload_due = true;
+    owned(plan.memory).reload_due = true;
   }
 }
 
 void reload_server_when_due(Plan& plan) {
   if (plan.node->down() && !plan.f.task) {
-    plan.memory.reload_due = false;  // the next start reads everything
+    owned(plan.memory).reload_due = false;  // the next start reads everything
   } else if (plan.node->from_backup && !plan.node->streaming && !plan.node->accepts_writes()) {
     // Reload only after the recovery of a backup. A reload removes a person's restore_command, and
     // PostgreSQL would then end the recovery without the remaining WAL.
   } else if (plan.mem.reload_due && plan.node->running() && !plan.task_expected()) {
     // Reload only a running server: one that starts or hangs would miss the signal. Only one task
     // can run at a time. So if a task runs, or this decision starts one, reload later.
-    plan.memory.reload_due = false;
-    const bool asked = std::exchange(plan.memory.reload_asked, false);
+    owned(plan.memory).reload_due = false;
+    const bool asked = std::exchange(owned(plan.memory).reload_asked, false);
     plan.start(Task{.kind = TaskKind::reload,
                     .force = asked,
                     .reason = asked ? "an operator asked" : "its configuration changed"});
@@ -96,13 +96,13 @@ void keep_config(Plan& plan) {
   write(plan, InFlight::config, keys::config, json::dump(document), cluster.config_version);
 }
 
-void request_reload(Memory& memory, bool asked) {
-  memory.reload_due = true;
-  if (asked) memory.reload_asked = true;
+void request_reload(Writable<Memory> memory, bool asked) {
+  owned(memory).reload_due = true;
+  if (asked) owned(memory).reload_asked = true;
 }
 
 void forget_applied_config(Update& u) {
-  u.memory.config_applied = dcs::Version{};
+  owned(u.memory).config_applied = dcs::Version{};
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

@@ -5,7 +5,9 @@
 
 #include "sync/sync.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
+
+inline constexpr Owner<DutiesMemory> owned;
 
 // ---- books.cpp
 // Status, history, failsafe, config, initialize: the leader's keys.
@@ -17,7 +19,7 @@ void call_back(Plan& plan);
 // ---- configuration.cpp
 void keep_config(Plan& plan);
 // PostgreSQL reloads its configuration as soon as it can. `asked`: an operator wants this.
-void request_reload(Memory& memory, bool asked);
+void request_reload(Writable<Memory> memory, bool asked);
 // The Postgres port gets the cluster's configuration again.
 void forget_applied_config(Update& u);
 
@@ -88,4 +90,4 @@ void note_status_write(Update& u, const Written* written);
 // The value of Member::configuration_problem.
 std::string member_warnings(const Situation& s);
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

@@ -1,7 +1,7 @@
 // Sends and answers the requests for failsafe promises.
 #include "duties/duties.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 
 void ask_failsafe(Plan& plan) {
   auto question = lease::renew_promises(plan, plan.memory);
@@ -19,4 +19,4 @@ void answer_failsafe(Plan& plan) {
   }
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

@@ -1,7 +1,7 @@
 // Reads the store, observes the server and starts the guard, when these are due.
 #include "duties/duties.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 namespace {
 
 // How long to wait before the next observation of the server. The time is short if no event reports
@@ -46,4 +46,4 @@ void gather(Plan& plan) {
     plan.emit_once(InFlight::guard, EnsureGuard{});
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

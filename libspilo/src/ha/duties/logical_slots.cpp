@@ -2,7 +2,7 @@
 #include "duties/duties.hpp"
 #include "model/logical_consumers.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 namespace {
 
 // Returns this server's logical slot with this name, whatever its plugin and database; null: none.
@@ -216,7 +216,7 @@ void warn_of_withheld(Plan& plan) {
         slot.plugin,
         slot.database)});
   }
-  plan.memory.slots_withheld = std::move(names);
+  owned(plan.memory).slots_withheld = std::move(names);
 }
 
 // Whether `node` keeps copies of the logical slots. Copies advance only with streamed WAL, so they
@@ -278,4 +278,4 @@ std::vector<std::string> slots_to_copy(const Situation& s) {
   return out;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

@@ -3,6 +3,7 @@
 #include "model/fitness.hpp"
 
 namespace spilo::ha {
+namespace duties {
 namespace {
 
 std::string state_of(const Situation& s) {
@@ -184,25 +185,11 @@ bool has_renewed(const Situation& s) {
 
 }  // namespace
 
-std::string member_state(const Identity& identity, const Facts& facts, const Memory& memory) {
-  return state_of(survey(identity, facts, memory, store::local_config(identity, facts)));
-}
-
-std::string member_role(const Identity& identity, const Facts& facts, const Memory& memory) {
-  return role_of(survey(identity, facts, memory, store::local_config(identity, facts)));
-}
-
-std::string disk_problem(const Identity& identity, const Facts& facts, const Memory& memory) {
-  if (memory.disk_waits_since == TimePoint{}) return {};  // the usual case needs no plan
-  const Plan plan(identity, facts, memory);
-  return plan.disk_hangs() ? plan.disk_problem() : std::string();
-}
-
 void publish(Plan& plan) {
   if (plan.f.session.empty() || plan.node == nullptr) return;
   if (plan.namesake || plan.busy(InFlight::publish)) return;
   auto me = member_of(plan);
-  auto& before = plan.memory.published;
+  auto& before = owned(plan.memory).published;
   const auto* key = plan.cluster != nullptr ? plan.cluster->member(plan.id.node) : nullptr;
   const bool read_since = plan.cluster != nullptr && plan.mem.published_at != TimePoint{} &&
                           plan.cluster->read_started > plan.mem.published_at;
@@ -222,10 +209,10 @@ void publish(Plan& plan) {
   const auto due = plan.mem.published_at + (failed_lately ? Duration(500ms) : plan.t.loop_wait);
   const bool may_wait = plan.mem.published_at != TimePoint{} && (!significant || failed_lately);
   if (may_wait && plan.waits_until(due)) return;
-  if (me != before) plan.memory.published_changed_at = plan.now;
+  if (me != before) owned(plan.memory).published_changed_at = plan.now;
   // Without the lock this write reports no lease, so the members keep the report of a longer one.
   if (plan.lock_held || plan.f.session_valid_until > plan.mem.published_lease)
-    plan.memory.published_lease = plan.f.session_valid_until;
+    owned(plan.memory).published_lease = plan.f.session_valid_until;
   before = me;  // if the write fails, published_session is empty, and the write is repeated
   if (plan.lock_held) me.lease_left = plan.f.session_valid_until - plan.now;
   me.read_failed = plan.lock_mine && plan.f.read_failed_at != TimePoint{};
@@ -233,13 +220,29 @@ void publish(Plan& plan) {
 }
 
 void note_published(Update& u, SessionId session, bool failed) {
-  u.memory.published_session = std::move(session);
-  u.memory.published_at = u.now;
-  if (failed) u.memory.publish_failed_session = u.f.session;
+  owned(u.memory).published_session = std::move(session);
+  owned(u.memory).published_at = u.now;
+  if (failed) owned(u.memory).publish_failed_session = u.f.session;
 }
 
 void forget_published(Update& u) {
-  u.memory.published_session = SessionId{};
+  owned(u.memory).published_session = SessionId{};
+}
+
+}  // namespace duties
+
+std::string member_state(const Identity& identity, const Facts& facts, const Memory& memory) {
+  return duties::state_of(survey(identity, facts, memory, store::local_config(identity, facts)));
+}
+
+std::string member_role(const Identity& identity, const Facts& facts, const Memory& memory) {
+  return duties::role_of(survey(identity, facts, memory, store::local_config(identity, facts)));
+}
+
+std::string disk_problem(const Identity& identity, const Facts& facts, const Memory& memory) {
+  if (memory.disk_waits_since == TimePoint{}) return {};  // the usual case needs no plan
+  const Plan plan(identity, facts, memory);
+  return plan.disk_hangs() ? plan.disk_problem() : std::string();
 }
 
 }  // namespace spilo::ha

@@ -2,7 +2,7 @@
 #include "duties/duties.hpp"
 #include "model/logical_consumers.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 namespace {
 
 class Wanted {
@@ -48,7 +48,7 @@ bool reads_here(const Situation& s, const Member& member) {
          (s.is_primary() || s.leads_standby);
 }
 
-using ha::crowds_disk;
+using duties::crowds_disk;
 bool crowds_disk(const Situation& s, const std::string& slot) {
   const auto kept = s.node->slots.find(slot);
   return kept != s.node->slots.end() && crowds_disk(s, kept->second);
@@ -103,7 +103,7 @@ void warn_of_crowding(Plan& plan) {
           "drop the slot{}",
           name,
           how_to_drop(plan.config, name))});
-  plan.memory.slots_crowding = std::move(names);
+  owned(plan.memory).slots_crowding = std::move(names);
 }
 
 // Whether a slot must give up its WAL before this WAL fills the disk. A slot that the cluster's
@@ -213,7 +213,7 @@ void drop_slots_of_members(Plan& plan) {
   if (next.unused.empty() && next.retired.empty()) return;
   if (plan.now < plan.mem.slots_at + 3 * plan.t.loop_wait) return;
   if (plan.busy(InFlight::slots)) return;
-  plan.memory.slots_at = plan.now;
+  owned(plan.memory).slots_at = plan.now;
   plan.emit(SyncSlots{std::move(next)});
 }
 
@@ -286,7 +286,7 @@ std::string how_to_free_space(const Situation& s) {
 }
 
 void remember_slots(Plan& plan) {
-  auto& seen = plan.memory.slots_seen;
+  auto& seen = owned(plan.memory).slots_seen;
   const auto keep = plan.config.member_slots_ttl;
   if (plan.leader_other || !plan.config.use_slots || keep <= Duration{}) return seen.clear();
   // A leader can go on without the store for days, and its lease has expired then.
@@ -319,7 +319,7 @@ void remember_slots(Plan& plan) {
 }
 
 void stop_retaining(Plan& plan, const std::string& slot) {
-  plan.memory.slots_seen.erase(slot);
+  owned(plan.memory).slots_seen.erase(slot);
 }
 
 void keep_slots(Plan& plan) {
@@ -335,7 +335,7 @@ void keep_slots(Plan& plan) {
   const auto same = [](const WantedSlot& a, const WantedSlot& b) {
     return a.name == b.name && a.read_here == b.read_here;
   };
-  auto& last = plan.memory.slots_planned;
+  auto& last = owned(plan.memory).slots_planned;
   forget_dropped(last, *plan.node);
   std::erase_if(last.logical, [&](const LogicalSlot& slot) {
     return !has_slot(next.logical, slot.name) && std::ranges::count(next.retired, slot.name) == 0;
@@ -363,7 +363,7 @@ void keep_slots(Plan& plan) {
   if (!changed && !due && !(unknown && since >= 3 * plan.t.loop_wait)) return;
   // Wait for the end of a running observation, so that no second connection has to be opened.
   if (plan.busy(InFlight::slots) || plan.expects(InFlight::observe)) return;
-  plan.memory.slots_at = plan.now;
+  owned(plan.memory).slots_at = plan.now;
   for (const auto& [name, member] : plan.f.known_members)
     if (name != plan.id.node && gives_way(plan, member))
       plan.emit(Warn{fmt::format(
@@ -384,7 +384,8 @@ void keep_slots(Plan& plan) {
 
 void retain_forgotten_slots(Update& u) {
   if (!u.restored() || !u.f.cluster || !u.mem.slots_seen.empty()) return;
-  for (const auto& name : u.f.cluster->status.retain_slots) u.memory.slots_seen[name] = u.now;
+  for (const auto& name : u.f.cluster->status.retain_slots)
+    owned(u.memory).slots_seen[name] = u.now;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

@@ -2,7 +2,7 @@
 #include "duties/duties.hpp"
 #include "model/keys.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 namespace {
 
 // A write that removes the record of a pause must fail if the next pause has begun. Otherwise a
@@ -46,7 +46,7 @@ bool is_transient(const Situation& s) {
 }
 
 void take_over_positions(Update& u, bool restored) {
-  auto& replayed = u.memory.status_written.replayed;
+  auto& replayed = owned(u.memory).status_written.replayed;
   replayed.clear();
   if (!u.f.cluster || !u.f.node) return;
   const auto& sync = u.f.cluster->sync;
@@ -149,15 +149,15 @@ bool note_pause(Plan& plan) {
 }
 
 void forget_status(Update& u) {
-  u.memory.status_written = ClusterStatus{};
+  owned(u.memory).status_written = ClusterStatus{};
 }
 
 void note_status_write(Update& u, const Written* written) {
-  u.memory.status_at = u.now;
-  u.memory.status_version = written != nullptr ? written->version : dcs::Version{};
+  owned(u.memory).status_at = u.now;
+  owned(u.memory).status_version = written != nullptr ? written->version : dcs::Version{};
   if (written == nullptr) return;
-  u.memory.status_written = codec::parse_status(written->value);
+  owned(u.memory).status_written = codec::parse_status(written->value);
   if (u.mem.status_written.paused == u.id.node) lease::note_recorded_pause(u.memory);
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

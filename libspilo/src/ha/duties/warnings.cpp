@@ -4,7 +4,7 @@
 #include "duties/duties.hpp"
 #include "model/logical_consumers.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::duties {
 namespace {
 
 // A replica usually copies a missing slot in seconds. So warn only in pause or after an attempt.
@@ -79,4 +79,4 @@ std::string member_warnings(const Situation& s) {
   return fmt::format("{}", fmt::join(warnings, "; "));
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::duties

@@ -16,14 +16,14 @@ bool shows_lost_claim(const Update& u, const ClusterView& view) {
 
 }  // namespace
 
-void end_creation(Memory& memory) {
-  memory.bootstrapped_here = false;
+void end_creation(Writable<Memory> memory) {
+  owned(memory).bootstrapped_here = false;
 }
 
 void note_claim(Update& u, const ClusterView& view) {
   if (!u.mem.bootstrapped_here && shows_lost_claim(u, view)) {
-    u.memory.bootstrapped_here = true;
-    u.memory.claim_session = u.f.session;
+    owned(u.memory).bootstrapped_here = true;
+    owned(u.memory).claim_session = u.f.session;
   }
   if (!u.f.node) return;
   // The server has ended, and the claim has expired. From now on the data directory is treated like
@@ -38,19 +38,19 @@ void note_claim(Update& u, const ClusterView& view) {
 }
 
 void note_claim_write(Update& u, const Written& event) {
-  u.memory.claim_written_at = u.now;
+  owned(u.memory).claim_written_at = u.now;
   if (event.value.empty()) {
-    u.memory.bootstrapped_here = true;
-    u.memory.claim_session = event.session;
+    owned(u.memory).bootstrapped_here = true;
+    owned(u.memory).claim_session = event.session;
     if (u.f.last_task && creates_cluster(u.f.last_task->task)) server::forget_last_task(u);
   } else if (event.value == "erased") {
     end_creation(u.memory);
-    u.memory.claim_session = SessionId{};
+    owned(u.memory).claim_session = SessionId{};
   }
 }
 
 void note_failed_claim(Update& u) {
-  u.memory.claim_written_at = u.memory.claim_failed_at = u.now;
+  owned(u.memory).claim_written_at = owned(u.memory).claim_failed_at = u.now;
 }
 
 }  // namespace spilo::ha::lease

@@ -7,13 +7,13 @@ namespace {
 
 constexpr Duration long_lease = 1min;
 
-bool lock_has_our_session(const Identity& id, const StoreFacts& f) noexcept {
+bool lock_has_our_session(const Identity& id, const Facts& f) noexcept {
   return lock_has_our_name(id, f) && f.cluster->leader->session == f.session;
 }
 
 // True while this node creates a new cluster. The cluster has no lock yet, and the claim on
 // `initialize` takes the place of the lock.
-bool creating_cluster(const Identity& id, const StoreFacts& f, const Memory& mem) noexcept {
+bool creating_cluster(const Identity& id, const Facts& f, const Memory& mem) noexcept {
   return mem.bootstrapped_here && !lock_has_our_name(id, f);
 }
 
@@ -114,7 +114,7 @@ bool leads_without_key(const Situation& s) {
   return leads_on_promises(s.id, s.f, s.mem);
 }
 
-bool lock_has_our_name(const Identity& id, const StoreFacts& f) noexcept {
+bool lock_has_our_name(const Identity& id, const Facts& f) noexcept {
   return f.cluster && f.cluster->leader && f.cluster->leader->holder == id.node;
 }
 

@@ -9,9 +9,11 @@
 
 namespace spilo::ha::lease {
 
+inline constexpr Owner<LeaseFacts, LeaseMemory> owned;
+
 // ---- claim.cpp
 // This node no longer creates the cluster.
-void end_creation(Memory& memory);
+void end_creation(Writable<Memory> memory);
 void note_claim(Update& u, const ClusterView& view);
 void note_claim_write(Update& u, const Written& event);
 void note_failed_claim(Update& u);
@@ -41,7 +43,7 @@ TimePoint unguarded_round(const Situation& s);
 // True if the last read shows that our leader key has expired, and this node leads on promises.
 bool leads_without_key(const Situation& s);
 // Whether the leader key has our name. Another machine may use that name, too.
-bool lock_has_our_name(const Identity& id, const StoreFacts& f) noexcept;
+bool lock_has_our_name(const Identity& id, const Facts& f) noexcept;
 // True if the lock names us, but was granted neither to this run of the agent nor to the previous
 // one. Then another machine uses our name.
 bool lock_of_namesake(const Identity& id, const Facts& f, const Memory& mem) noexcept;
@@ -50,17 +52,19 @@ bool key_of_namesake(const Identity& id, const Facts& f, const Memory& mem) noex
 
 // ---- promises.cpp
 // This leader no longer relies on the members' promises.
-void drop_promises(Memory& memory);
+void drop_promises(Writable<Memory> memory);
 // This leader lets the promises expire, so that another member can lead.
-void give_up_promises(Memory& memory);
+void give_up_promises(Writable<Memory> memory);
 // This leader is writing `members` to the key `failsafe`, so it needs their promises, too.
-void note_offered_list(const Situation& s, Memory& memory, std::map<NodeName, std::string> members);
+void note_offered_list(const Situation& s,
+                       Writable<Memory> memory,
+                       std::map<NodeName, std::string> members);
 // The store has certainly not written the last of these lists.
-void note_refused_list(Memory& memory);
+void note_refused_list(Writable<Memory> memory);
 void note_promise(Update& u, FailsafeAnswered event);
 // Counts the members' promises, and moves `s.deadline`. Returns the next question to the members,
 // if one is due.
-std::optional<AskFailsafe> renew_promises(Inquiry& s, Memory& memory);
+std::optional<AskFailsafe> renew_promises(Inquiry& s, Writable<Memory> memory);
 
 // ---- tenure.cpp
 // Called at the end of a pause. A primary that was cut off from the store has continued without its
@@ -81,11 +85,11 @@ void note_pending_release(Update& u, const ClusterView& view);
 bool note_read(Update& u, const ClusterView& view, bool went_back);
 void note_observation(Update& u, const NodeView& view);
 // The store has recorded the pause, even if our next read fails: see is_unfenced().
-void note_recorded_pause(Memory& memory);
+void note_recorded_pause(Writable<Memory> memory);
 // Notes whether this node may have begun to remove its name from `status.paused`.
-void note_withdrawn_pause(Memory& memory, bool withdrawn);
+void note_withdrawn_pause(Writable<Memory> memory, bool withdrawn);
 // Notes whether `status` has named this primary in the present pause.
-void note_told_pause(const Situation& s, Memory& memory);
+void note_told_pause(const Situation& s, Writable<Memory> memory);
 void note_grant(Update& u, const LockAcquired& event);
 // Perhaps another node has changed the lock. Or our request has changed it, but the answer was
 // lost.
@@ -96,5 +100,8 @@ void note_release(Update& u);
 void note_failed_release(Update& u, const Error& error);
 void note_lost_guard(Update& u);
 void note_guard(Update& u, GuardReady event);
+void note_watchdog(Update& u, Duration margin);
+// The deadline of the agent's previous run counts only until this run has one.
+void forget_earlier_deadline(Update& u);
 
 }  // namespace spilo::ha::lease

@@ -65,7 +65,7 @@ Duration promise_ttl(const Situation& s) {
 }
 
 // Extends `failsafe_until` once all members have promised.
-void count_promises(const Situation& s, Memory& memory) {
+void count_promises(const Situation& s, Writable<Memory> memory) {
   // A member's promise starts when the question that it has answered was sent, and lasts for the
   // ttl in that question. A slow member may have answered an earlier question than the others.
   auto begin = s.mem.failsafe_asked_at;
@@ -77,43 +77,43 @@ void count_promises(const Situation& s, Memory& memory) {
   }
   if (begin < s.mem.failsafe_since) return;
   const auto ttl = s.mem.failsafe_asked_ttl;
-  memory.failsafe_until = begin + ttl - long_lease_margin(ttl);
-  memory.failsafe_asked_at = TimePoint{};
+  owned(memory).failsafe_until = begin + ttl - long_lease_margin(ttl);
+  owned(memory).failsafe_asked_at = TimePoint{};
 }
 
 }  // namespace
 
-void drop_promises(Memory& memory) {
-  memory.failsafe_until = memory.failsafe_asked_at = TimePoint{};
+void drop_promises(Writable<Memory> memory) {
+  owned(memory).failsafe_until = owned(memory).failsafe_asked_at = TimePoint{};
 }
 
-void give_up_promises(Memory& memory) {
-  memory.promises_given_up = true;
+void give_up_promises(Writable<Memory> memory) {
+  owned(memory).promises_given_up = true;
 }
 
 void note_offered_list(const Situation& s,
-                       Memory& memory,
+                       Writable<Memory> memory,
                        std::map<NodeName, std::string> members) {
-  memory.failsafe_offered_at = s.cluster->failsafe_version;
-  memory.failsafe_offered.push_back(std::move(members));
+  owned(memory).failsafe_offered_at = s.cluster->failsafe_version;
+  owned(memory).failsafe_offered.push_back(std::move(members));
 }
 
-void note_refused_list(Memory& memory) {
-  if (!memory.failsafe_offered.empty()) memory.failsafe_offered.pop_back();
+void note_refused_list(Writable<Memory> memory) {
+  if (!owned(memory).failsafe_offered.empty()) owned(memory).failsafe_offered.pop_back();
 }
 
 void note_promise(Update& u, FailsafeAnswered event) {
-  auto& last = u.facts.failsafe_answers[event.answer.node];
+  auto& last = owned(u.facts).failsafe_answers[event.answer.node];
   event.answer.asked_at = event.asked_at;
   if (event.asked_at >= last.asked_at) last = std::move(event.answer);
 }
 
-std::optional<AskFailsafe> renew_promises(Inquiry& s, Memory& memory) {
-  if (s.lock_held) memory.promises_given_up = false;
+std::optional<AskFailsafe> renew_promises(Inquiry& s, Writable<Memory> memory) {
+  if (s.lock_held) owned(memory).promises_given_up = false;
   if (!may_ask(s)) {
     // While the store does not answer, still accept late answers to the last round of questions.
     // Once the store answers, the lease applies again, and the promises are no longer needed.
-    if (s.store_speaks()) memory.failsafe_asked_at = TimePoint{};
+    if (s.store_speaks()) owned(memory).failsafe_asked_at = TimePoint{};
     return {};
   }
   if (s.mem.failsafe_asked_at != TimePoint{}) count_promises(s, memory);
@@ -127,11 +127,11 @@ std::optional<AskFailsafe> renew_promises(Inquiry& s, Memory& memory) {
   if (asked && s.waits_until(s.mem.failsafe_asked_at + times::promise_retry(ttl))) return {};
   auto members = promisers(s);
   members.erase(s.id.node);
-  memory.patroni_bound_until = s.now + s.t.ttl + 1s;  // the question may arrive late
+  owned(memory).patroni_bound_until = s.now + s.t.ttl + 1s;  // the question may arrive late
   // Earlier promises do not count if they were given for another ttl.
-  if (!asked || s.mem.failsafe_asked_ttl != ttl) memory.failsafe_since = s.now;
-  memory.failsafe_asked_at = s.now;
-  memory.failsafe_asked_ttl = ttl;
+  if (!asked || s.mem.failsafe_asked_ttl != ttl) owned(memory).failsafe_since = s.now;
+  owned(memory).failsafe_asked_at = s.now;
+  owned(memory).failsafe_asked_ttl = ttl;
   if (members.empty()) {
     count_promises(s, memory);
     s.deadline = guard_deadline(s.id, s.f, s.mem);
@@ -140,7 +140,7 @@ std::optional<AskFailsafe> renew_promises(Inquiry& s, Memory& memory) {
   }
   s.wake_at(s.now + times::promise_retry(ttl));
   const auto& term = s.cluster->term;
-  if (conn_url(s.id, s.f) != term.conn_url) memory.address_told_in = term.version;
+  if (conn_url(s.id, s.f) != term.conn_url) owned(memory).address_told_in = term.version;
   return AskFailsafe{
       .members = std::move(members), .asked_at = s.now, .ttl = ttl, .term = term.number};
 }

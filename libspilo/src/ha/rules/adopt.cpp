@@ -2,7 +2,7 @@
 // server, a copy of that server, or a replica that a person has promoted.
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // During a pause no server is stopped. So a primary that the new store does not know continues. It
@@ -171,4 +171,4 @@ bool adopt_primary(Plan& plan) {
       "stopping PostgreSQL: it ran as a primary without the lock, and comes back as a replica");
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -5,7 +5,7 @@
 #include "model/zones.hpp"
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 bool empty(const Situation& s) {
@@ -330,4 +330,4 @@ std::span<const RuleEntry> bootstrap_rules() noexcept {
   return bootstrap_table;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

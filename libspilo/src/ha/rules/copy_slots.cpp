@@ -3,7 +3,7 @@
 
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // Each copy of logical slots restarts the server, so copies must be rare.
@@ -14,7 +14,7 @@ constexpr Duration copy_pause = 5min;
 int turn_of(const Situation& s) {
   return static_cast<int>(std::ranges::count_if(s.cluster->members, [&](const Member& member) {
     return member.name < s.id.node && member.name != s.cluster->leader->holder &&
-           keeps_copies(s, member.name, member.tags);
+           duties::keeps_copies(s, member.name, member.tags);
   }));
 }
 
@@ -37,13 +37,13 @@ Duration pause_after_copy(const Situation& s, const std::vector<std::string>& sl
 
 // Returns the slots for which this replica restarts.
 std::vector<std::string> slots_to_install(const Situation& s) {
-  auto out = slots_to_copy(s);
+  auto out = duties::slots_to_copy(s);
   // The replica would give up such a copy at once.
   for (const auto& [name, restart] : s.cluster->status.slot_restarts)
-    if (crowds_disk(s, restart)) std::erase(out, name);
+    if (duties::crowds_disk(s, restart)) std::erase(out, name);
   // No session can advance or drop a copy of PostgreSQL. The restart hands it over to the agent.
   for (const auto& copy : s.node->logical_slots)
-    if (copy.synced && (!postgres_copies(s) || crowds_disk(s, copy.restart)) &&
+    if (copy.synced && (!duties::postgres_copies(s) || duties::crowds_disk(s, copy.restart)) &&
         std::ranges::count(out, copy.name) == 0)
       out.push_back(copy.name);
   return out;
@@ -62,7 +62,7 @@ Duration first_delay(const Situation& s, const std::vector<std::string>& slots) 
   const auto has_flag = [&](const std::string& name) {
     return std::ranges::count(s.cluster->status.failover_slots, name) > 0;
   };
-  if (postgres_copies(s) && std::ranges::all_of(slots, has_flag)) return 30s;
+  if (duties::postgres_copies(s) && std::ranges::all_of(slots, has_flag)) return 30s;
   // The leader may be giving a new slot the flag `failover`, which the copy must have.
   return 1s;
 }
@@ -77,11 +77,11 @@ bool copy_slots(Plan& plan) {
     return false;
   if (plan.may_lead_next()) return false;
   auto missing = slots_to_install(plan);
-  auto& since = plan.memory.copies_missing_since;
+  auto& since = owned(plan.memory).copies_missing_since;
   note_since(since, !missing.empty(), plan.now);
   if (missing.empty()) {
     // A dropped slot can be created again. The new one is copied without a pause.
-    std::erase_if(plan.memory.slots_tried,
+    std::erase_if(owned(plan.memory).slots_tried,
                   [&](const auto& name) { return !plan.cluster->status.slots.contains(name); });
     return false;
   }
@@ -100,8 +100,8 @@ bool copy_slots(Plan& plan) {
   if (plan.waits_until(at) || one_restarts) return false;
   if (sync::leave_sync(plan))
     return plan.say("restarting for a copy of logical slots once no commit waits for this standby");
-  plan.memory.copied_slots_at = plan.now;
-  plan.memory.slots_tried = missing;
+  owned(plan.memory).copied_slots_at = plan.now;
+  owned(plan.memory).slots_tried = missing;
   const auto names = fmt::format("{}", fmt::join(missing, ", "));
   plan.start(Task{.kind = TaskKind::restart,
                   .upstream = server::leader_of(plan),
@@ -113,11 +113,11 @@ bool copy_slots(Plan& plan) {
 
 void note_lost_copies(Update& u, const NodeView& view) {
   if (u.f.node && (u.f.node->home != view.home || u.f.node->timeline < view.timeline))
-    u.memory.slots_tried.clear();
+    owned(u.memory).slots_tried.clear();
 }
 
 void note_copied_slots(Update& u, const FinishedTask& done) {
-  if (!done.task.copy_slots.empty()) u.memory.slots_failure = done.failure;
+  if (!done.task.copy_slots.empty()) owned(u.memory).slots_failure = done.failure;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -3,7 +3,7 @@
 
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 constexpr int hopeless_attempts = 5;      // one after the other, within half a minute
@@ -425,4 +425,4 @@ std::span<const RuleEntry> crash_rules() noexcept {
   return crash_table;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -4,7 +4,7 @@
 #include "model/fitness.hpp"
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // How long a node leaves the free lock to a member that is fitter or in a better zone. That member
@@ -125,7 +125,7 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
 bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
   for (const auto* peer : of_keyless.answers)
     if (runs_as_primary(*peer)) {
-      plan.memory.compared_since = plan.now;
+      owned(plan.memory).compared_since = plan.now;
       return plan.advise(
           "not taking the lock: {} runs as a primary, but has no key in this store. Check that all "
           "agents use the same store, or stop that server",
@@ -146,7 +146,7 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
 // Waits if `peer` shows that a primary may still write, or has written since its release.
 bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
   if (runs_as_primary(peer)) {
-    plan.memory.compared_since = plan.now;
+    owned(plan.memory).compared_since = plan.now;
     return plan.decline("not taking the lock: Primary ({}) is still alive", peer.node.str());
   }
   return may_have_written_since(plan, peer);
@@ -391,4 +391,4 @@ bool acquire_lock(Plan& plan) {
                                     to_int(plan.node->timeline)));
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

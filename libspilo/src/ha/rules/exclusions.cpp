@@ -1,7 +1,7 @@
 // The rule for nodes that never take the lock by themselves.
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 bool pause_forbids_election(Plan& plan) {
@@ -86,7 +86,7 @@ bool race_excluded(Plan& plan) {
         "standing back after our promotion failed{}",
         plan.node->disk_low
             ? ". The disk is nearly full, and a promotion needs space for new WAL. " +
-                  how_to_free_space(plan)
+                  duties::how_to_free_space(plan)
             : "");
   if (plan.heeds(data::judge(Doubt::other_data, plan))) return true;
   const auto& own = plan.mem.own_history;
@@ -100,4 +100,4 @@ bool race_excluded(Plan& plan) {
   return store_lacks_cluster(plan) || primary_may_lack_agent(plan);
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

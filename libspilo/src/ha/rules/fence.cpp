@@ -3,7 +3,7 @@
 #include "model/keys.hpp"
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // Whether this standby can continue its WAL with that of another standby on its timeline.
@@ -141,4 +141,4 @@ bool leave_old_primary(Plan& plan) {
                   term.holder.str());
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -2,7 +2,7 @@
 #include "model/keys.hpp"
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // Before the lock is released, this function records in `sync` that the candidate has every commit.
@@ -38,7 +38,7 @@ bool note_candidate(Plan& plan, const PeerStatus& candidate, Lsn required, TimeP
 
 // Gives up the handover. The operator's request counts as served, so it is deleted, not repeated.
 void call_off(Plan& plan) {
-  plan.memory.handover.reset();
+  owned(plan.memory).handover.reset();
   if (plan.request.requested()) plan.settle_request(plan.request.version);
 }
 
@@ -54,7 +54,7 @@ bool finds_nobody(Plan& plan, TimePoint since) {
 
 // Returns the time at which the named candidate last received WAL, as far as its answers show.
 TimePoint last_received(Plan& plan) {
-  auto& handover = *plan.memory.handover;
+  auto& handover = *owned(plan.memory).handover;
   const auto candidate = plan.f.peers.find(handover.candidate);
   if (candidate != plan.f.peers.end() && candidate->second.lsn > handover.received) {
     handover.received = candidate->second.lsn;
@@ -220,7 +220,7 @@ bool release_shut_down(Plan& plan) {
 }
 
 void end_handover(Update& u) {
-  u.memory.handover.reset();
+  owned(u.memory).handover.reset();
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -3,13 +3,13 @@
 // data::prove_complete() protects the commits, as it does if that member is silent.
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 
 bool gives_head_start(Plan& plan, std::ptrdiff_t rivals) {
   const LogPosition after{plan.cluster->newest_timeline(), plan.cluster->status.optime};
   const auto known = plan.mem.head_start;
   if (known.since == TimePoint{} || known.after != after)
-    plan.memory.head_start = {plan.now, after};
+    owned(plan.memory).head_start = {plan.now, after};
 
   // A store that has failed this node's request may have failed those of the rivals, too.
   const auto refused_at = plan.f.lock_problem.empty() ? TimePoint{} : plan.f.lock_changed_at;
@@ -23,7 +23,7 @@ bool gives_head_start(Plan& plan, std::ptrdiff_t rivals) {
 }
 
 void restart_head_start(Plan& plan) {
-  plan.memory.head_start = {};
+  owned(plan.memory).head_start = {};
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -3,7 +3,7 @@
 
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 bool lock_taken(Plan& plan) {
@@ -418,4 +418,4 @@ std::span<const RuleEntry> lock_rules() noexcept {
   return lock_table;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -1,7 +1,7 @@
 // Rules for a leader whose data were replaced by older ones.
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // True if the present data are from a time when this node was a replica. Their timeline is then
@@ -76,7 +76,7 @@ void stop_or_kill(Plan& plan, std::string why, bool older) {
 // This rule does nothing during a pause, because an operator may replace the data on purpose.
 bool older_data(Plan& plan) {
   const auto& node = *plan.node;
-  auto& given_up_at = plan.memory.behind_member_since;
+  auto& given_up_at = owned(plan.memory).behind_member_since;
   if (plan.standby != nullptr) given_up_at = TimePoint{};
   if (!plan.lock_mine && given_up_at == TimePoint::max()) given_up_at = plan.now;
   if (!plan.lock_mine || plan.paused || plan.f.task) return false;
@@ -126,4 +126,4 @@ bool older_data(Plan& plan) {
   return plan.say("stopping PostgreSQL: {}", why);
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

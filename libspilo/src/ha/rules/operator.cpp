@@ -3,7 +3,7 @@
 
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // True if the running task copies data from a node that was the leader when the task began, but no
@@ -137,7 +137,7 @@ bool task_running(Plan& plan) {
   const bool serves =
       plan.node->running() && plan.is_replica() && plan.node->observed_at > running.started;
   if (running.task.kind == TaskKind::restart && serves && election_is_open(plan)) {
-    if (!running.task.copy_slots.empty()) plan.memory.copied_slots_at = TimePoint{};
+    if (!running.task.copy_slots.empty()) owned(plan.memory).copied_slots_at = TimePoint{};
     plan.emit(CancelTask{running.id});
     return plan.say("cancelling the restart, no node leads");
   }
@@ -165,7 +165,7 @@ bool restart(Plan& plan) {
         plan.answered.contains(request.id))
       continue;
     if (sync::leave_sync(plan)) return plan.say("restarting once no commit waits for this standby");
-    plan.memory.serving = request;
+    owned(plan.memory).serving = request;
     if (plan.node->down()) return false;  // the rules for a server that is down start it
     plan.start(Task{.kind = TaskKind::restart,
                     .timeout = start_patience(plan, request),
@@ -173,7 +173,7 @@ bool restart(Plan& plan) {
                     .hold = request.hold});
     return plan.say("restarting PostgreSQL on an operator's request");
   }
-  auto& scheduled = plan.memory.scheduled_restart;
+  auto& scheduled = owned(plan.memory).scheduled_restart;
   if (scheduled && has_restarted(plan)) {
     scheduled.reset();
     plan.emit(Warn{"dropping the scheduled restart: PostgreSQL has restarted in the meantime"});
@@ -235,7 +235,7 @@ bool reinitialize(Plan& plan) {
     const auto& [source, asked] = copy;
     if (!asked.empty())
       return plan.say("asking {} whether it has everything, before copying it", asked.str());
-    plan.memory.serving = request;
+    owned(plan.memory).serving = request;
     const bool empty = plan.node->data_dir == NodeView::DataDir::empty;
     plan.start(Task{.kind = empty ? TaskKind::clone : TaskKind::rejoin,
                     .upstream = source,
@@ -279,4 +279,4 @@ std::span<const RuleEntry> operator_rules() noexcept {
   return operator_table;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

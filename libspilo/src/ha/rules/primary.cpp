@@ -3,7 +3,7 @@
 
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // The guard kills PostgreSQL if the agent hangs and its lease expires. So a primary without a guard
@@ -94,9 +94,9 @@ bool disk_full(Plan& plan) {
         data::find_candidate(plan, member.name, plan.node->flushed, plan.node->observed_at);
     if (candidates.best != nullptr) {
       if (waits_for_store(plan, member.name)) return true;
-      plan.memory.disk_full_left_at = plan.now;
+      owned(plan.memory).disk_full_left_at = plan.now;
       hand_over(plan, member.name, HoldMode::none);
-      plan.memory.handover->disk_full = true;
+      owned(plan.memory).handover->disk_full = true;
       return plan.alert("demoting myself, the disk is full; {} has room and can lead",
                         member.name.str());
     }
@@ -138,7 +138,7 @@ bool unconfirmed(Plan& plan) {
     return !retries_demotion(plan) && plan.alert("{}", plan.mem.sync_problem);
   if (waits_for_store(plan, candidate->name)) return true;
   sync::note_unconfirmed_handover(plan);
-  plan.memory.handover =
+  owned(plan.memory).handover =
       Handover{.candidate = candidate->name, .started = plan.now, .unconfirmed = true};
   plan.start(
       Task{.kind = TaskKind::stop,
@@ -269,7 +269,7 @@ bool promote(Plan& plan) {
   if (term.follows_outside && plan.outside == nullptr)
     task.upstream = term.own_history ? Upstream{.remote = true} : site::remote_of(plan.mem.outside);
   plan.start(std::move(task));
-  for (const auto& name : slots_to_copy(plan))
+  for (const auto& name : duties::slots_to_copy(plan))
     plan.emit(Warn{fmt::format(
         "this server has no current copy of logical slot {}, so the slot's consumer can miss "
         "changes. Compare the consumer's data with this server's, or resynchronise them",
@@ -337,4 +337,4 @@ std::span<const RuleEntry> primary_rules() noexcept {
   return primary_table;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

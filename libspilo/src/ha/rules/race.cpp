@@ -4,7 +4,7 @@
 
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // Lets this replica follow a leader that has lost the store, if it follows no server. This node's
@@ -105,7 +105,7 @@ bool race_unknown(Plan& plan) {
 
 bool race_promised(Plan& plan) {
   if (!while_it_may_write<Danger::promised>(plan)) return false;
-  plan.memory.compared_since = TimePoint{};  // the election begins after the promise
+  owned(plan.memory).compared_since = TimePoint{};  // the election begins after the promise
   restart_head_start(plan);
   const auto& leader = *writers::promised_leader(plan);
   follow_without_lock(plan, leader, plan.mem.promises.at(leader));
@@ -199,7 +199,8 @@ constexpr std::array race_table = {
 }  // namespace
 
 TimePoint election_began(Plan& plan) {
-  if (plan.mem.compared_since < plan.mem.unlocked_since) plan.memory.compared_since = plan.now;
+  if (plan.mem.compared_since < plan.mem.unlocked_since)
+    owned(plan.memory).compared_since = plan.now;
   return plan.mem.compared_since;
 }
 
@@ -216,7 +217,7 @@ bool take_free_lock(Plan& plan, const Basis& basis, std::string why) {
   const bool current = plan.f.store_answers && plan.lock_view_current();
   if (current) {
     plan.settle_request(plan.request.requested() ? plan.request.version : dcs::Version{});
-    plan.memory.had_whole_log = data::has_whole_log(plan);
+    owned(plan.memory).had_whole_log = data::has_whole_log(plan);
     request_grant(plan, basis);
   }
   if (!plan.f.lock_problem.empty())
@@ -226,4 +227,4 @@ bool take_free_lock(Plan& plan, const Basis& basis, std::string why) {
                  : plan.mention("reading the store again before requesting the lock");
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

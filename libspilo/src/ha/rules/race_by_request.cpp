@@ -1,7 +1,7 @@
 // Race rules for an operator's request that names the next leader.
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // Asks the same members as an election does.
@@ -170,7 +170,7 @@ bool race_named(Plan& plan) {
   if (!plan.unlocked || plan.paused || stored.candidate != plan.id.node) return false;
   // Keep the request while the candidate waits after a failed promotion.
   if (stored.leader.empty() || stands_back(plan)) return false;
-  auto& since = plan.memory.could_race_since;
+  auto& since = owned(plan.memory).could_race_since;
   if (since < plan.mem.unlocked_since) since = plan.now;
   plan.withdraws_request = !plan.waits_until(since + 2s);
   return false;
@@ -212,4 +212,4 @@ bool race_by_request(Plan& plan) {
   return false;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

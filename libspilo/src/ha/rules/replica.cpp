@@ -4,7 +4,7 @@
 #include "model/replication_defaults.hpp"
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // The same as streaming_patience for a replica with a restore_command, and the time between two of
@@ -250,7 +250,7 @@ bool follow_again(Plan& plan, const Upstream& upstream) {
   const bool may_lack_slot =
       !upstream.slot.empty() && plan.config.use_slots && (rejoined || plan.node->names_no_slot);
   const bool to_standby = plan.node->upstream_is_standby;
-  auto& since = plan.memory.follows_standby_since;
+  auto& since = owned(plan.memory).follows_standby_since;
   note_since(since, to_standby, plan.now);
   if (!may_lack_slot && !to_standby) return false;
   if (!upstream.remote || !plan.node->streaming || plan.paused) return false;
@@ -289,7 +289,7 @@ Upstream next_upstream(Plan& plan) {
   auto wanted = server::upstream_of(plan);
   auto leader = server::leader_of(plan);
   const auto* source = plan.cluster->member(wanted.name);
-  auto& since = plan.memory.source_lags_since;
+  auto& since = owned(plan.memory).source_lags_since;
   const bool waited_for = plan.is_voter();
   const bool at_leader =
       server::follows(plan, leader) || (since != TimePoint{} && hides_upstream(plan));
@@ -618,4 +618,4 @@ std::span<const RuleEntry> replica_rules() noexcept {
   return replica_table;
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -4,7 +4,7 @@
 #include "rules/rules.hpp"
 #include "spilo/expected.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 const char* verb(RequestKind kind) {
@@ -90,8 +90,8 @@ std::optional<Refusal> refusal_of_restart(const Situation& s, const OperatorRequ
 // never begins.
 void note_refused_copy(Plan& plan, const std::string& why) {
   if (plan.mem.leaving_sync_since == TimePoint{} || plan.f.task) return;
-  plan.memory.last_copy = plan.next_task_id();
-  plan.memory.last_copy_problem = why;
+  owned(plan.memory).last_copy = plan.next_task_id();
+  owned(plan.memory).last_copy_problem = why;
   plan.emit(Warn{"not reinitializing: " + why});
 }
 
@@ -104,9 +104,9 @@ bool schedule_restart(Plan& plan, const OperatorRequest& request) {
                ReplyCode::refused,
                Reason::already_scheduled);
   } else {
-    plan.memory.scheduled_restart = request;
-    plan.memory.scheduled_restart->id = 0;
-    plan.memory.restart_planned_for = plan.node == nullptr ? "" : plan.node->start_time;
+    owned(plan.memory).scheduled_restart = request;
+    owned(plan.memory).scheduled_restart->id = 0;
+    owned(plan.memory).restart_planned_for = plan.node == nullptr ? "" : plan.node->start_time;
     plan.reply(request.id, 202, "Restart scheduled");
   }
   return true;
@@ -132,7 +132,7 @@ void reply_with_result(Plan& plan,
 
 void cancel_restart(Plan& plan, const OperatorRequest& request) {
   const bool scheduled = plan.mem.scheduled_restart.has_value();
-  plan.memory.scheduled_restart.reset();
+  owned(plan.memory).scheduled_restart.reset();
   plan.reply(request.id,
              scheduled ? 200 : 404,
              scheduled ? "scheduled restart deleted" : "no restarts are scheduled");
@@ -198,17 +198,17 @@ void serve_requests(Plan& plan) {
   // A task serves each accepted request (see decide()), and its result is the answer.
   if (plan.mem.serving && !plan.f.task && plan.f.last_task) {
     reply_with_result(plan, *plan.mem.serving, plan.f.last_task->failure);
-    plan.memory.serving.reset();
+    owned(plan.memory).serving.reset();
   }
   for (const auto& request : plan.f.requests) {
     if (plan.mem.serving && plan.mem.serving->id == request.id) continue;
     if (request.kind == RequestKind::reload) {
-      request_reload(plan.memory, true);
+      duties::request_reload(plan.memory, true);
       plan.reply(request.id, 202, "reload scheduled");
     } else if (request.kind == RequestKind::cancel_restart) {
       cancel_restart(plan, request);
     } else if (request.kind == RequestKind::drop_slot) {
-      stop_retaining(plan, request.slot);
+      duties::stop_retaining(plan, request.slot);
       plan.reply(request.id, 200, "the slot is no longer retained");
     } else if (request.kind == RequestKind::restart && schedule_restart(plan, request)) {
       continue;
@@ -236,14 +236,14 @@ void note_reinitialization(Update& u, const FinishedTask& done) {
   if (done.failure && done.failure->is(errc::cancelled) &&
       std::ranges::any_of(u.f.requests, replaces))
     return;
-  u.memory.last_copy = done.id;
-  u.memory.last_copy_problem = done.failure ? done.failure->text() : "";
+  owned(u.memory).last_copy = done.id;
+  owned(u.memory).last_copy_problem = done.failure ? done.failure->text() : "";
 }
 
 void refuse_unserved(Plan& plan) {
   if (!plan.mem.serving || plan.task_expected()) return;
   plan.reply(plan.mem.serving->id, 503, plan.summary);
-  plan.memory.serving.reset();
+  owned(plan.memory).serving.reset();
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -1,7 +1,7 @@
 // Rules for a leader key from an earlier lease, from a backup of the store, or from a person.
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 
 // Handles a leader key that names this node, although this run of the agent was not granted the
 // lock, or its lease has expired since. Either the previous run got the lock, and its PostgreSQL is
@@ -65,4 +65,4 @@ bool leader_of_before(Plan& plan) {
       plan.cluster->leader->holder.str());
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

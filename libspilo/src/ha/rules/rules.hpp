@@ -4,7 +4,9 @@
 
 #include "duties/duties.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
+
+inline constexpr Owner<RulesMemory> owned;
 
 using data::Doubt;
 using writers::Danger;
@@ -173,4 +175,4 @@ bool handover_failed(Plan& plan);
 bool upgrade_takes_node(Plan& plan);
 bool upgrade_returns_node(Plan& plan);
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -1,7 +1,7 @@
 // Rules for a primary whose cluster is configured to follow an external server.
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 bool outside_was_asked(const Situation& s) {
@@ -160,4 +160,4 @@ bool yield_to_outside(Plan& plan) {
                   plan.outside->host);
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

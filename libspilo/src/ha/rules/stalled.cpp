@@ -2,7 +2,7 @@
 #include "model/replication_defaults.hpp"
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 // A leader's server that hangs or does not finish its start.
@@ -64,7 +64,7 @@ bool restart_frees_commits(const Situation& s) {
 bool end_stalled_primary(Plan& plan, const Stall& stall, const PeerStatus& candidate) {
   if (plan.lock_on_promises()) lease::give_up_promises(plan.memory);
   plan.kill("another node is to lead");
-  plan.memory.handover.reset();
+  owned(plan.memory).handover.reset();
   server::give_up_server(plan, plan.memory);
   return plan.say(
       "PostgreSQL has not been ready for {:.0f}s, ending it {}; {} or another member can lead",
@@ -137,4 +137,4 @@ bool makes_room(Plan& plan) {
                   found.problems);
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -2,7 +2,7 @@
 #include "model/keys.hpp"
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 bool refuse(Plan& plan, std::string why, Outcome outcome = Outcome::routine) {
@@ -113,7 +113,7 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
 }
 
 void hand_over(Plan& plan, const NodeName& named, HoldMode hold) {
-  plan.memory.handover = Handover{.candidate = named, .started = plan.now};
+  owned(plan.memory).handover = Handover{.candidate = named, .started = plan.now};
   plan.start(Task{
       .kind = TaskKind::stop,
       .checkpoint_first = true,
@@ -186,7 +186,7 @@ bool switchover(Plan& plan) {
 bool handover_failed(Plan& plan) {
   if (!plan.mem.handover || !plan.lock_held || plan.node->down()) return false;
   const auto& last = plan.f.last_task;
-  plan.memory.handover.reset();
+  owned(plan.memory).handover.reset();
   auto why = last && last->failure ? "PostgreSQL did not stop: " + last->failure->text()
                                    : std::string("PostgreSQL is running again");
   if (!plan.request.requested()) return plan.say("not handing the lock over: {}", why);
@@ -195,4 +195,4 @@ bool handover_failed(Plan& plan) {
   return refuse(plan, std::move(why));
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

@@ -4,7 +4,7 @@
 
 #include "rules/rules.hpp"
 
-namespace spilo::ha {
+namespace spilo::ha::rules {
 namespace {
 
 using upgrade::Phase;
@@ -66,4 +66,4 @@ bool upgrade_returns_node(Plan& plan) {
   return plan.say("taking our lock again, to start the primary after the upgrade");
 }
 
-}  // namespace spilo::ha
+}  // namespace spilo::ha::rules

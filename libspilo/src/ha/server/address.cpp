@@ -31,12 +31,12 @@ std::string published_url(const Identity& identity, const Facts& facts) {
 
 }  // namespace
 
-void note_server_url(const Identity& identity, Facts& facts) {
-  if (!shows_address(facts) || !facts.node->has_started()) return;
-  if (facts.node->former_url.empty())
-    facts.server_url = identity.conn_url;
-  else if (facts.server_url.empty())
-    facts.server_url = published_url(identity, facts);
+void note_server_url(Update& u) {
+  if (!shows_address(u.f) || !u.f.node->has_started()) return;
+  if (u.f.node->former_url.empty())
+    owned(u.facts).server_url = u.id.conn_url;
+  else if (u.f.server_url.empty())
+    owned(u.facts).server_url = published_url(u.id, u.f);
 }
 
 }  // namespace server

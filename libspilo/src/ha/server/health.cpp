@@ -92,7 +92,7 @@ bool is_left_behind(const Update& u, const NodeView& view) {
 // Notes whether a replica gets WAL. If it gets none for a while, the rule rejoin compares
 // histories.
 void note_stream(Update& u, const NodeView& view) {
-  u.memory.ahead_of_primary = is_ahead_of_primary(u, view);
+  owned(u.memory).ahead_of_primary = is_ahead_of_primary(u, view);
   const bool streams = view.streaming && !u.mem.ahead_of_primary && !behind_the_leader(u, view);
   // After its start, a standby first replays the WAL that it has, perhaps for hours, before it
   // requests more. It also gets WAL from an archive without streaming.
@@ -107,9 +107,9 @@ void note_stream(Update& u, const NodeView& view) {
   const bool should_stream =
       view.running() && view.role == NodeView::Role::replica && !view.upstream.empty();
   const bool stands = is_left_behind(u, view) || (should_stream && !streams && !replays);
-  note_since(u.memory.replay_stands_since, view.replays && !advances, u.now);
-  note_since(u.memory.not_streaming_since, stands, u.now);
-  if (streams) u.memory.attempt_failures = 0;
+  note_since(owned(u.memory).replay_stands_since, view.replays && !advances, u.now);
+  note_since(owned(u.memory).not_streaming_since, stands, u.now);
+  if (streams) owned(u.memory).attempt_failures = 0;
 }
 
 }  // namespace
@@ -142,11 +142,11 @@ bool may_miss_server(const Situation& s) {
 }
 
 void note_change(Update& u) {
-  u.facts.node_changed_at = u.now;
+  owned(u.facts).node_changed_at = u.now;
 }
 
 void forget_last_task(Update& u) {
-  u.facts.last_task.reset();
+  owned(u.facts).last_task.reset();
 }
 
 void forget_called_off_stop(Update& u) {
@@ -161,71 +161,80 @@ void forget_called_off_stop(Update& u) {
 void note_observation(Update& u, const NodeView& view) {
   const auto* before = u.f.node ? &*u.f.node : nullptr;
   const bool ended = before != nullptr && before->alive() && view.down();
-  if (ended && !u.f.task && !stopped_by_us(u, view)) note_crash(u.memory, u.now);
-  if (before == nullptr || before->timeline != view.timeline) u.memory.on_timeline_since = u.now;
-  note_state(u.memory, view, u.f.task.has_value(), u.now);
-  note_disk(u.memory, view, before);
+  if (ended && !u.f.task && !stopped_by_us(u, view)) note_crash(owned(u.memory), u.now);
+  if (before == nullptr || before->timeline != view.timeline)
+    owned(u.memory).on_timeline_since = u.now;
+  note_state(owned(u.memory), view, u.f.task.has_value(), u.now);
+  note_disk(owned(u.memory), view, before);
   note_stream(u, view);
 }
 
+void keep_observation(Update& u, NodeView view) {
+  owned(u.facts).node = std::move(view);
+}
+
+void note_wanted_observation(Update& u) {
+  owned(u.facts).observation_asked_at = u.now;
+}
+
 void note_task_end(Update& u, std::optional<Error> failure) {
-  const auto& done = u.facts.last_task.emplace(FinishedTask{.id = u.f.task->id,
-                                                            .task = u.f.task->task,
-                                                            .started = u.f.task->started,
-                                                            .finished = u.now,
-                                                            .failure = std::move(failure)});
-  u.facts.task.reset();
+  const auto& done = owned(u.facts).last_task.emplace(FinishedTask{.id = u.f.task->id,
+                                                                   .task = u.f.task->task,
+                                                                   .started = u.f.task->started,
+                                                                   .finished = u.now,
+                                                                   .failure = std::move(failure)});
+  owned(u.facts).task.reset();
   note_change(u);
   const auto kind = done.task.kind;
   const bool attempt = starts_server(kind) && kind != TaskKind::restart;
   if (!done.failure) {
     // A replica that has just begun to follow another server needs some time to connect.
-    if (attempt || kind == TaskKind::follow) u.memory.not_streaming_since = TimePoint{};
+    if (attempt || kind == TaskKind::follow) owned(u.memory).not_streaming_since = TimePoint{};
     return;
   }
-  if (kind == TaskKind::promote) u.memory.promote_failed_at = u.now;
+  if (kind == TaskKind::promote) owned(u.memory).promote_failed_at = u.now;
   // follow_without_lock() waits between its own attempts. Its failures must not delay the repair
   // under the next leader.
   const bool only_compared = done.task.unchanged && u.f.node && u.f.node->running();
   if (has_kept_data(done) || only_compared || !(attempt || kind == TaskKind::bootstrap)) return;
-  u.memory.attempt_failures = std::min(u.mem.attempt_failures + 1, 6);
-  u.memory.attempt_not_before = u.now + 1s * (1 << (u.mem.attempt_failures - 1));
+  owned(u.memory).attempt_failures = std::min(u.mem.attempt_failures + 1, 6);
+  owned(u.memory).attempt_not_before = u.now + 1s * (1 << (u.mem.attempt_failures - 1));
 }
 
 bool has_kept_data(const FinishedTask& done) {
   return done.task.kind == TaskKind::rejoin && done.failure && done.failure->is(errc::conflict);
 }
 
-bool note_kill(Inquiry& s, Memory& memory) {
+bool note_kill(Inquiry& s, Writable<Memory> memory) {
   constexpr Duration pace = 100ms;
-  memory.killed_to_restart = false;
+  owned(memory).killed_to_restart = false;
   const auto last = s.mem.killed_at;
   if (s.node != nullptr && last != TimePoint{} &&
       (s.waits_until(last + pace) || s.node->observed_at < last))
     return false;
-  memory.killed_at = s.now;
+  owned(memory).killed_at = s.now;
   return true;
 }
 
-void note_kill_to_restart(Memory& memory) {
-  memory.killed_to_restart = true;
+void note_kill_to_restart(Writable<Memory> memory) {
+  owned(memory).killed_to_restart = true;
 }
 
-void forget_kill(Memory& memory) {
-  memory.killed_at = TimePoint{};
+void forget_kill(Writable<Memory> memory) {
+  owned(memory).killed_at = TimePoint{};
 }
 
-void restart_hang_timer(const Situation& s, Memory& memory) {
-  memory.hung_since = s.now;
+void restart_hang_timer(const Situation& s, Writable<Memory> memory) {
+  owned(memory).hung_since = s.now;
 }
 
-void give_up_server(const Situation& s, Memory& memory) {
-  memory.crash_count = crashes_in_place + 1;
-  memory.crash_window = memory.crashed_at = s.now;
+void give_up_server(const Situation& s, Writable<Memory> memory) {
+  owned(memory).crash_count = crashes_in_place + 1;
+  owned(memory).crash_window = owned(memory).crashed_at = s.now;
 }
 
-void note_refused_promotion(const Situation& s, Memory& memory) {
-  memory.promote_failed_at = s.now;
+void note_refused_promotion(const Situation& s, Writable<Memory> memory) {
+  owned(memory).promote_failed_at = s.now;
 }
 
 }  // namespace spilo::ha::server

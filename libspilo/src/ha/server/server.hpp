@@ -7,6 +7,8 @@
 
 namespace spilo::ha::server {
 
+inline constexpr Owner<ServerFacts, ServerMemory> owned;
+
 inline constexpr int crashes_in_place = 3;  // within ten minutes; then another node is to try
 
 struct CopySource {
@@ -16,7 +18,7 @@ struct CopySource {
 
 // ---- address.cpp
 // Keeps Facts::server_url up to date.
-void note_server_url(const Identity& identity, Facts& facts);
+void note_server_url(Update& u);
 
 // ---- health.cpp
 // Whether this server only counts as a primary because the disk has told a new agent nothing about
@@ -37,24 +39,28 @@ void forget_last_task(Update& u);
 void forget_called_off_stop(Update& u);
 // Compares a new observation with the last one.
 void note_observation(Update& u, const NodeView& view);
+// Makes the new observation the last one, after all owners have compared the two.
+void keep_observation(Update& u, NodeView view);
+// A client of the REST interface needs a new observation.
+void note_wanted_observation(Update& u);
 // Ends the running task. After a failure, the next attempt waits longer each time.
 void note_task_end(Update& u, std::optional<Error> failure);
 // Whether a rejoin has found data that the leader lacks, and so has not overwritten them.
 bool has_kept_data(const FinishedTask& done);
 // Returns false if the last kill is too recent for another one: the next observation shows whether
 // the server is gone.
-bool note_kill(Inquiry& s, Memory& memory);
+bool note_kill(Inquiry& s, Writable<Memory> memory);
 // The last kill has only ended a stop that did not end by itself.
-void note_kill_to_restart(Memory& memory);
+void note_kill_to_restart(Writable<Memory> memory);
 // The callback for the last kill has run.
-void forget_kill(Memory& memory);
+void forget_kill(Writable<Memory> memory);
 // The next start of a hung server gets the whole time again.
-void restart_hang_timer(const Situation& s, Memory& memory);
+void restart_hang_timer(const Situation& s, Writable<Memory> memory);
 // Counts the end of this server as one crash too many, so that it is not started in place. If a
 // task is stopping the server now, its end would not count as a crash otherwise.
-void give_up_server(const Situation& s, Memory& memory);
+void give_up_server(const Situation& s, Writable<Memory> memory);
 // This node stands back as if its promotion had failed.
-void note_refused_promotion(const Situation& s, Memory& memory);
+void note_refused_promotion(const Situation& s, Writable<Memory> memory);
 
 // ---- upstream.cpp
 // Whether the server of this replica is configured to follow `upstream`.

@@ -5,7 +5,7 @@ namespace spilo::ha::site {
 namespace {
 
 void forget_outside_answer(Update& u) {
-  static_cast<OutsideFacts&>(u.facts) = OutsideFacts{};
+  owned(u.facts) = SiteFacts{};
 }
 
 }  // namespace
@@ -87,41 +87,42 @@ void ask_outside(Inquiry& s) {
   s.ask_server(AskLastPrimary{.conn_url = s.outside->conninfo(), .patience = 1s, .outside = true});
 }
 
-void note_followed_server(const Situation& s, Memory& memory) {
-  if (s.standby != nullptr) memory.outside = *s.standby;
+void note_followed_server(const Situation& s, Writable<Memory> memory) {
+  if (s.standby != nullptr) owned(memory).outside = *s.standby;
 }
 
 void note_read(Update& u, const ClusterView& view, bool leads) {
   if (!view.config || !u.f.cluster || !u.f.cluster->config) return;
   const auto& order = view.config->standby_cluster;
   if (order == u.f.cluster->config->standby_cluster) return;
-  u.memory.demotion_refused.clear();
+  owned(u.memory).demotion_refused.clear();
   forget_outside_answer(u);  // it may be from another server
-  u.memory.hand_over_outside_until = order && leads ? TimePoint::max() : TimePoint{};
+  owned(u.memory).hand_over_outside_until = order && leads ? TimePoint::max() : TimePoint{};
 }
 
 void note_answer(Update& u, const LastPrimaryAnswered& event) {
   // PostgreSQL is starting or stopping, so it does not tell its role yet.
   const bool starts = event.refusal.find("57P03") != std::string::npos;
-  u.facts.outside_leads = event.leads.value_or(!event.refusal.empty() && !starts);
-  note_since(u.facts.outside_starts_since, starts, u.now);
-  note_since(u.facts.outside_stands_since, event.leads == false && event.instead.empty(), u.now);
+  owned(u.facts).outside_leads = event.leads.value_or(!event.refusal.empty() && !starts);
+  note_since(owned(u.facts).outside_starts_since, starts, u.now);
+  note_since(
+      owned(u.facts).outside_stands_since, event.leads == false && event.instead.empty(), u.now);
 }
 
-void refuse_demotion(Memory& memory, std::string why) {
-  memory.demotion_refused = std::move(why);
+void refuse_demotion(Writable<Memory> memory, std::string why) {
+  owned(memory).demotion_refused = std::move(why);
 }
 
 void note_task(Update& u, const FinishedTask& done) {
   if (!done.failure || done.task.kind != TaskKind::stop || !done.task.upstream.remote) return;
   if (!done.failure->is(errc::conflict) && !done.failure->is(errc::invalid_argument)) return;
   refuse_demotion(u.memory, done.failure->detail());
-  u.memory.hand_over_outside_until = TimePoint{};
+  owned(u.memory).hand_over_outside_until = TimePoint{};
   forget_outside_answer(u);  // the server is asked again
 }
 
-bool begin_demotion(const Situation& s, Memory& memory) {
-  auto& until = memory.hand_over_outside_until;
+bool begin_demotion(const Situation& s, Writable<Memory> memory) {
+  auto& until = owned(memory).hand_over_outside_until;
   until = std::min<TimePoint>(until, s.now + times::hand_over_outside);
   return s.now < until;
 }

@@ -8,6 +8,8 @@
 
 namespace spilo::ha::site {
 
+inline constexpr Owner<SiteFacts, SiteMemory> owned;
+
 // ---- role.cpp
 // Whether the last upstream of this server was an external server, even in an earlier run of the
 // agent.
@@ -36,17 +38,17 @@ bool goes_on_beside(const Situation& s);
 // Asks the external server whether it leads.
 void ask_outside(Inquiry& s);
 // Remembers the external server for the time after a promotion of this site.
-void note_followed_server(const Situation& s, Memory& memory);
+void note_followed_server(const Situation& s, Writable<Memory> memory);
 // Notes whether an operator wants this primary to follow an external server. This is only so if
 // standby_cluster was set while this node `leads`. An older setting might have been refused or
 // replaced, and by now the server that it names might follow this cluster.
 void note_read(Update& u, const ClusterView& view, bool leads);
 void note_answer(Update& u, const LastPrimaryAnswered& event);
 // This primary does not try to follow the external server again until `standby_cluster` changes.
-void refuse_demotion(Memory& memory, std::string why);
+void refuse_demotion(Writable<Memory> memory, std::string why);
 void note_task(Update& u, const FinishedTask& done);
 // Notes an attempt to demote this site. Returns whether it may hand over to an external server that
 // is still a standby.
-bool begin_demotion(const Situation& s, Memory& memory);
+bool begin_demotion(const Situation& s, Writable<Memory> memory);
 
 }  // namespace spilo::ha::site

@@ -35,8 +35,8 @@ void note_outdated_term(Update& u, ClusterView& view) {
   const bool fits = view.leader && view.leader->holder == term.holder && !term.released &&
                     !led_by_patroni(u, view);
   if (view.leader && !new_grant && !names_no_leader(u, view))
-    u.memory.outdated_term = fits ? dcs::Version{} : term.version;
-  if (fits) u.memory.led_timeline = view.timeline();
+    owned(u.memory).outdated_term = fits ? dcs::Version{} : term.version;
+  if (fits) owned(u.memory).led_timeline = view.timeline();
   const bool led_since = term.has_grant() && term.version == u.mem.outdated_term;
   const bool promoted_since =
       term.timeline != TimelineId{} && !term.follows_outside &&
@@ -95,7 +95,7 @@ void keep_lost_facts(const Update& u, ClusterView& view) {
 
 // Keeps Facts::known_members up to date.
 void note_members(Update& u, const ClusterView& view, bool went_back) {
-  auto& known = u.facts.known_members;
+  auto& known = owned(u.facts).known_members;
   // Keep the known members until a node is granted the lock in a restored store: this store lacks
   // those that joined after the backup, and one that does not answer may still lead.
   if (view.leader && !went_back && !u.restored()) known.clear();
@@ -122,11 +122,11 @@ bool names_no_leader(const Update& u, const ClusterView& view) {
 
 Comparison compare_read(Update& u, ClusterView& view) {
   if (view.term.holder != u.id.node && is_renamed(view)) view.leader->holder = view.term.holder;
-  u.facts.config_damaged = !view.config && view.config_version != dcs::Version{};
+  owned(u.facts).config_damaged = !view.config && view.config_version != dcs::Version{};
   // A lost store often starts empty, and gets its backup later: see keep_lost_facts().
   if (u.f.cluster && u.f.cluster->term.has_grant() && !view.term.has_grant()) {
-    u.memory.term_before_loss = u.f.cluster->term;
-    u.memory.status_before_loss = u.f.cluster->status;
+    owned(u.memory).term_before_loss = u.f.cluster->term;
+    owned(u.memory).status_before_loss = u.f.cluster->status;
   }
   forget_removed_cluster(u, view);
   Comparison out;
@@ -151,7 +151,7 @@ Comparison compare_read(Update& u, ClusterView& view) {
 }
 
 void complete_read(Update& u, ClusterView& view, bool went_back) {
-  note_since(u.memory.unlocked_since, !view.leader, u.now);
+  note_since(owned(u.memory).unlocked_since, !view.leader, u.now);
   note_members(u, view, went_back);
   note_request(u, view.failover);
   const auto& before = u.f.cluster;
@@ -162,21 +162,21 @@ void complete_read(Update& u, ClusterView& view, bool went_back) {
   if (before && !view.term.has_grant()) view.term.ttl = before->term.ttl;
   note_outdated_term(u, view);
   if (view.term.has_grant())
-    u.facts.led_itself = !view.term.follows_outside && !view.term.holder.empty();
+    owned(u.facts).led_itself = !view.term.follows_outside && !view.term.holder.empty();
 }
 
 bool keep_read(Update& u, ClusterView view) {
   // If the store has lost the configuration, or has one that can't be read, the last good one
   // stays in force.
-  if (!view.config && u.f.cluster) view.config = std::move(u.facts.cluster->config);
+  if (!view.config && u.f.cluster) view.config = std::move(owned(u.facts).cluster->config);
   // An agent that has just started uses its saved copy. For an emptied store, see local_config().
   if (!view.config && view.term.has_grant()) view.config = parse_dynamic_config(u.id.last_config);
   // This node may have been down while synchronous mode was switched on.
   const bool not_from_store = u.f.config_damaged || view.config_version == dcs::Version{};
   const bool switched = not_from_store && view.config && take_mode_from(view.sync, *view.config);
-  if (!u.f.cluster) u.facts.term_at_start = view.term.number;
-  u.memory.newest_grant = std::max(u.mem.newest_grant, view.term.number);
-  u.facts.cluster = std::move(view);
+  if (!u.f.cluster) owned(u.facts).term_at_start = view.term.number;
+  owned(u.memory).newest_grant = std::max(u.mem.newest_grant, view.term.number);
+  owned(u.facts).cluster = std::move(view);
   return switched;
 }
 

@@ -66,7 +66,7 @@ void refuse_old_config(Update& u, ClusterView& view, const std::optional<Dynamic
   const bool outdated =
       view.config && known && !u.id.plant.no_config_check &&
       (protects_less(*view.config, *known) || changes_role(*view.config, *known, view.term));
-  u.memory.restored_config = outdated ? view.config_version : dcs::Version{};
+  owned(u.memory).restored_config = outdated ? view.config_version : dcs::Version{};
   if (outdated) view.config = known;
 }
 

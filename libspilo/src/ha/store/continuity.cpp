@@ -35,10 +35,13 @@ bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
 }
 
 // The only place that declares a restore. `ttl`: the longest ttl from before the restore.
-void declare_restore(Memory& memory, TimePoint now, const ClusterView& view, Duration ttl) {
-  memory.restored_at = now;
-  memory.restored_leader = view.leader ? view.leader->version : dcs::Version{};
-  memory.ttl_before_restore = ttl;
+void declare_restore(Writable<Memory> memory,
+                     TimePoint now,
+                     const ClusterView& view,
+                     Duration ttl) {
+  owned(memory).restored_at = now;
+  owned(memory).restored_leader = view.leader ? view.leader->version : dcs::Version{};
+  owned(memory).ttl_before_restore = ttl;
 }
 
 // No agent writes a leader key without a session. It was imported, or a person has written it.
@@ -92,10 +95,10 @@ std::optional<DynamicConfig> config_of_last_run(const Update& u, const ClusterVi
 
 void forget_removed_cluster(Update& u, const ClusterView& view) {
   const bool claimed = view.initialize && view.initialize->empty();
-  if (claimed && !view.term.has_grant()) u.memory.creator_session = view.initialize_session;
+  if (claimed && !view.term.has_grant()) owned(u.memory).creator_session = view.initialize_session;
   const bool created =
       !u.mem.creator_session.empty() && view.term.election.session == u.mem.creator_session.str();
-  if (view.term.has_grant()) u.memory.creator_session = SessionId{};
+  if (view.term.has_grant()) owned(u.memory).creator_session = SessionId{};
   // This node may have missed the claim, but initdb gives a new cluster another system identifier.
   const bool was_emptied = !u.f.cluster || !u.f.cluster->term.has_grant();
   const auto before = (was_emptied ? u.mem.term_before_loss : u.f.cluster->term).system_id;
@@ -104,9 +107,9 @@ void forget_removed_cluster(Update& u, const ClusterView& view) {
   const bool no_data = u.f.node && u.f.node->data_dir == NodeView::DataDir::empty &&
                        u.mem.remembered.newest_grant == 0;
   if (!no_data || !(created || other_id)) return;
-  u.memory.newest_grant = 0;
-  u.memory.term_before_loss = {};
-  u.memory.status_before_loss = {};
+  owned(u.memory).newest_grant = 0;
+  owned(u.memory).term_before_loss = {};
+  owned(u.memory).status_before_loss = {};
 }
 
 bool needs_leader_to_compare(const Situation& s) {
@@ -139,7 +142,7 @@ bool store_is_blank(const Situation& s) {
 bool ends_restore(Update& u, const ClusterView& view) {
   if (!u.restored() || !view.leader || view.leader->version == dcs::Version{}) return false;
   if (view.leader->version == u.mem.restored_leader && !leads_since_restore(u, view)) return false;
-  u.memory.restored_at = TimePoint{};
+  owned(u.memory).restored_at = TimePoint{};
   return true;
 }
 
@@ -149,10 +152,10 @@ bool note_restored(Update& u, const ClusterView& view) {
   const auto& notes = u.mem.remembered;
   const auto ttl = timing(u.id, u.f).ttl;
   const auto number = view.term.number;
-  u.memory.store_went_back = true;
+  owned(u.memory).store_went_back = true;
   // A node was granted the lock since the restore. So the store names the right leader again.
   const bool lost = led_after_loss(view, before.losses) && led_after_loss(view, notes.losses);
-  if (lost) u.memory.newest_grant = number;
+  if (lost) owned(u.memory).newest_grant = number;
   if (lost || number > u.mem.newest_grant) return true;
   const auto earlier = u.restored() ? u.mem.ttl_before_restore : Duration{};
   declare_restore(u.memory, u.now, view, std::max({ttl, before.term.ttl, earlier}));
@@ -164,8 +167,8 @@ void hear_of_restore(Update& u, const ClusterView& view) {
     declare_restore(u.memory, u.now, view, {});
 }
 
-void note_shared_history(Memory& memory) {
-  memory.store_went_back = false;
+void note_shared_history(Writable<Memory> memory) {
+  owned(memory).store_went_back = false;
 }
 
 void compare_with_last_run(Update& u) {
@@ -177,17 +180,17 @@ void compare_with_last_run(Update& u) {
   if (u.id.last_config.is_null() && !u.id.plant.no_mount_check)
     if (const auto saved = json::parse(u.f.node->saved_config))
       u.identity.last_config = u.identity.bootstrap_dcs = *saved;
-  auto& view = *u.facts.cluster;
+  auto& view = *owned(u.facts).cluster;
   // An emptied store does not tell whether the cluster had a primary of its own. With
   // `standby_cluster` it would then follow the external server, and lose its own commits.
-  if (!view.term.has_grant()) u.facts.led_itself = kept.led_itself;
+  if (!view.term.has_grant()) owned(u.facts).led_itself = kept.led_itself;
   if (led_after_loss(view, kept.losses)) return;
   const auto number = view.term.number;
   const bool went_back_since = has_older_keys(view, kept);
   // Keys that were exported and imported have new versions, but no session any more.
   const bool older = number < kept.newest_grant ||
                      (number == kept.newest_grant && (went_back_since || has_imported_lock(view)));
-  u.memory.newest_grant = std::max(u.mem.newest_grant, kept.newest_grant);
+  owned(u.memory).newest_grant = std::max(u.mem.newest_grant, kept.newest_grant);
   if (!view.term.has_grant() && !is_from_patroni(view, kept)) return;
   const auto last = config_of_last_run(u, view);
   const bool was_standby = last && last->standby_cluster;
@@ -196,13 +199,13 @@ void compare_with_last_run(Update& u) {
   const bool forgot_demotion = older && !kept.led_itself && u.f.led_itself;
   const bool forgot_promotion = older && kept.led_itself && view.term.follows_outside;
   if (older) {
-    u.facts.led_itself = kept.led_itself;
+    owned(u.facts).led_itself = kept.led_itself;
     view.term.follows_outside = !kept.led_itself && (view.term.follows_outside || was_standby);
   }
   if (older || went_back(view.config_version, kept.config)) refuse_old_config(u, view, last);
   // The data of a standby cluster come from the external server, whatever the store has forgotten.
   if (stays_standby && !forgot_demotion && !kept.led_itself) return;
-  u.memory.store_went_back =
+  owned(u.memory).store_went_back =
       older || went_back_since || elected_after_restore(view.term.election, kept);
   if (!older) return;  // a node was granted the lock since the restore
   // The standby leader's position is in another site's WAL, so it does not show this node's lag.

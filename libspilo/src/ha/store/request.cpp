@@ -23,13 +23,13 @@ bool has_lost_its_leader(const Facts& f) {
 }  // namespace
 
 void note_request(Update& u, const FailoverRequest& request) {
-  if (u.mem.request_version != request.version) u.memory.request_seen_at = TimePoint{};
-  note_since(u.memory.request_seen_at, request.requested(), u.now);
-  u.memory.request_version = request.version;
+  if (u.mem.request_version != request.version) owned(u.memory).request_seen_at = TimePoint{};
+  note_since(owned(u.memory).request_seen_at, request.requested(), u.now);
+  owned(u.memory).request_version = request.version;
   const auto* before = u.f.cluster ? &u.f.cluster->failover : nullptr;
   const bool repeated = before != nullptr && before->leader == request.leader &&
                         before->led_by == request.led_by && before->candidate == request.candidate;
-  if (!repeated || u.mem.named_since == TimePoint{}) u.memory.named_since = u.now;
+  if (!repeated || u.mem.named_since == TimePoint{}) owned(u.memory).named_since = u.now;
 }
 
 const FailoverRequest& request_in_force(const Facts& f, const Memory& mem) noexcept {

@@ -9,6 +9,8 @@
 
 namespace spilo::ha::store {
 
+inline constexpr Owner<StoreFacts, StoreMemory> owned;
+
 // What a read shows when it is compared with the previous one.
 struct Comparison {
   bool went_back = false;     // the store has an older state than before
@@ -83,7 +85,7 @@ bool must_hear_all(const Situation& s);
 // the store was emptied.
 bool store_is_blank(const Situation& s);
 // This server has the history of the present leader, whatever the store has forgotten.
-void note_shared_history(Memory& memory);
+void note_shared_history(Writable<Memory> memory);
 // Finds out whether the store was restored from a backup while no agent ran here. An earlier run of
 // this agent has noted in the data directory which grant and which versions it read last. A store
 // that has lost everything can also begin again with low numbers, but then `losses` has an entry

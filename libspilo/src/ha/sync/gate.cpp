@@ -34,13 +34,13 @@ void keep_gate(Plan& plan) {
   // The next observation shows the result of the last request.
   if (node.observed_at <= plan.mem.gate_set_at) return;
 
-  plan.memory.gate_closed = false;
+  owned(plan.memory).gate_closed = false;
   plan.emit_once(InFlight::gate, SetGate{open});
 }
 
 void note_gate(Update& u, bool closed) {
-  u.memory.gate_closed = closed;
-  u.memory.gate_set_at = u.now;
+  owned(u.memory).gate_closed = closed;
+  owned(u.memory).gate_set_at = u.now;
 }
 
 }  // namespace spilo::ha::sync

@@ -38,7 +38,7 @@ void note_sync(SyncMemory& memory, const NodeView& view, bool settled, bool rest
   memory.sync_floor = std::max(memory.sync_floor, memory.confirmed_ahead);
 }
 
-void note_confirmations(StandbyTrustMemory& memory, const NodeView& view, TimePoint now) {
+void note_confirmations(SyncMemory& memory, const NodeView& view, TimePoint now) {
   std::map<std::string, Confirmation> next;
   for (const auto& sender : view.wal_senders) {
     const auto before = memory.confirmations.find(sender.application_name);
@@ -61,8 +61,8 @@ void note_confirmations(StandbyTrustMemory& memory, const NodeView& view, TimePo
 }  // namespace
 
 void note_names(Update& u, bool done) {
-  u.memory.sync_names_unsure = u.memory.sync_names_failed = !done;
-  u.memory.sync_floor_due = true;
+  owned(u.memory).sync_names_unsure = owned(u.memory).sync_names_failed = !done;
+  owned(u.memory).sync_floor_due = true;
 }
 
 void note_observation(Update& u, const NodeView& view) {
@@ -70,29 +70,29 @@ void note_observation(Update& u, const NodeView& view) {
       view.observed_at >= u.f.node_changed_at && !u.f.in_flight.contains(InFlight::sync_names);
   const bool restarted = u.f.node && view.postmaster_pid != 0 && u.f.node->postmaster_pid != 0 &&
                          view.postmaster_pid != u.f.node->postmaster_pid;
-  note_sync(u.memory, view, settled, restarted);
-  note_confirmations(u.memory, view, u.now);
+  note_sync(owned(u.memory), view, settled, restarted);
+  note_confirmations(owned(u.memory), view, u.now);
   // A node that streams has a successor, so its last handover has not failed.
-  if (view.streaming) u.memory.unconfirmed_left_at = TimePoint{};
+  if (view.streaming) owned(u.memory).unconfirmed_left_at = TimePoint{};
 }
 
 void note_task(Update& u, const FinishedTask& done) {
   if (starts_server(done.task.kind) && done.task.kind != TaskKind::start)
-    u.memory.leaving_sync_since = TimePoint{};
+    owned(u.memory).leaving_sync_since = TimePoint{};
 }
 
 void note_version(Update& u, dcs::Version version) {
-  u.memory.sync_written = version;
+  owned(u.memory).sync_written = version;
 }
 
 void note_grant(Update& u, const LockAcquired& event) {
-  u.memory.sync_before.reset();
+  owned(u.memory).sync_before.reset();
   if (!event.sync) return;
   note_version(u, event.sync->version);
   if (!u.f.cluster || u.restored()) return;
   // An emptied store has no `sync` to go back to. Without this key, any member could be elected.
   const bool emptied = !u.f.cluster->term.has_grant() && u.f.cluster->sync.leader.empty();
-  if (!emptied) u.memory.sync_before = u.f.cluster->sync;
+  if (!emptied) owned(u.memory).sync_before = u.f.cluster->sync;
 }
 
 }  // namespace spilo::ha::sync

@@ -65,9 +65,9 @@ void set_names(Plan& plan, SyncNames names) {
   if (!plan.may_send(InFlight::sync_names)) return;
   const bool repeated = names.same(plan.mem.sync_asked) && plan.mem.sync_asked_at != TimePoint{};
   if (repeated && plan.waits_until(plan.mem.sync_asked_at + 500ms)) return;
-  plan.memory.sync_asked_at = plan.now;
-  plan.memory.sync_asked = names;
-  if (!plan.node->problem.empty()) plan.memory.sync_in_force = names;
+  owned(plan.memory).sync_asked_at = plan.now;
+  owned(plan.memory).sync_asked = names;
+  if (!plan.node->problem.empty()) owned(plan.memory).sync_in_force = names;
   plan.emit_once(InFlight::sync_names, SetSyncNames{std::move(names)});
 }
 
@@ -80,7 +80,7 @@ void wait_for_outdated_voters(Plan& plan, const Voters& voters) {
       !plan.node->problem.empty() || plan.node->sync_names.count > 0)
     return;
   if (!all_confirm(plan, voters)) return;
-  plan.memory.sync_outdated = plan.cluster->sync.version;
+  owned(plan.memory).sync_outdated = plan.cluster->sync.version;
   set_names(plan, data::names_for(plan, voters));
 }
 
@@ -110,7 +110,7 @@ bool has_lost_commits(const Situation& s, const NodeName& voter) {
 // own reports count.
 bool streams_its_data(Plan& plan, const Member& member) {
   if (member.home.empty()) return true;  // an earlier version does not tell
-  auto& seen = plan.memory.sync_homes[member.name];
+  auto& seen = owned(plan.memory).sync_homes[member.name];
   const auto& stored = plan.cluster->sync;
   const auto known = stored.homes.find(member.name);
   const bool has_everything = stored.leader == plan.id.node && stored.quorum == 0 &&
@@ -227,7 +227,7 @@ void step_towards(Plan& plan,
     const SyncNames joined{.count = data::count_of(all), .names = all};
     if (!plan.config.quorum_mode && !next.names.empty() &&
         (all_confirm(plan, now) || awaits_replacement(plan, next, standbys, asked.same(joined)))) {
-      plan.memory.sync_unsettled = true;
+      owned(plan.memory).sync_unsettled = true;
       if (!asked.same(joined) || plan.mem.sync_names_unsure) set_names(plan, joined);
       return;
     }
@@ -239,7 +239,7 @@ void step_towards(Plan& plan,
   best.quorum = std::max(data::may_lack(best.names, next), lacking(best.names));
   if (best.useful() && (!same_nodes(best.names, now.names) || best.quorum < now.quorum))
     write_voters(plan, best);
-  plan.memory.sync_unsettled = lacking(next.names) > 0;
+  owned(plan.memory).sync_unsettled = lacking(next.names) > 0;
 }
 
 // Returns the voters that still have every commit that they have confirmed.
@@ -269,20 +269,20 @@ void choose_sync_standbys(Plan& plan, const Voters& now, const SyncNames& names)
     plan.emit(
         Warn{"No active replication connections from Patroni members and "
              "synchronous_mode_strict is requested. Commits will be delayed."});
-  plan.memory.sync_alone = alone;
+  owned(plan.memory).sync_alone = alone;
   if (alone || lacks_replacement(plan, now, standbys)) {
     next = data::names_for(plan, now);  // no commit is acknowledged before a standby has it
     if (!names.same(next)) set_names(plan, std::move(next));
     return;
   }
   if (standbys_return(plan, standbys)) {
-    plan.memory.sync_unsettled = true;
+    owned(plan.memory).sync_unsettled = true;
   } else if (now.names.empty() && next.names.empty() && awaits_member_keys(plan)) {
-    plan.memory.sync_unsettled = true;
+    owned(plan.memory).sync_unsettled = true;
     // No member key shows which data confirm these commits. So a standby must reach the end of the
     // log before `sync` names it.
-    plan.memory.sync_floor_due = true;
-    plan.memory.sync_floor_after = plan.now;
+    owned(plan.memory).sync_floor_due = true;
+    owned(plan.memory).sync_floor_after = plan.now;
   } else {
     auto complete = now.quorum == 0 ? now.names : NodeSet{};
     for (const auto& one : standbys) {
@@ -304,7 +304,7 @@ void choose_sync_standbys(Plan& plan, const Voters& now, const SyncNames& names)
 
 void keep_sync(Plan& plan) {
   const auto& stored = plan.cluster->sync;
-  plan.memory.sync_unsettled = false;
+  owned(plan.memory).sync_unsettled = false;
   if (!plan.config.synchronous_mode || plan.standby != nullptr) {
     // Delete `sync`, or it would go on naming standbys that lack later commits.
     if ((!stored.leader.empty() || stored.restored) && plan.may_write_again())
@@ -325,7 +325,8 @@ void keep_sync(Plan& plan) {
   // as long as enough of the named standbys are running to confirm commits.
   const auto names = names_in_force(plan, now);
   const bool refused = !plan.node->problem.empty();
-  if (refused) plan.memory.sync_in_force = names;  // the next voters might not show these names
+  if (refused)
+    owned(plan.memory).sync_in_force = names;  // the next voters might not show these names
   if (refused && stored.leader == plan.id.node && may_be_confirmed(plan, names)) return;
   // Commits do not wait for enough of these voters, so `sync` must name none of them. The agent's
   // own steps never lead to this state. Possible causes: an operator has changed what commits wait
@@ -341,8 +342,8 @@ void keep_sync(Plan& plan) {
     // Perhaps some commits were confirmed only by the voters that are removed here, and are missing
     // on all other standbys. So from now on a standby counts as complete only if it has reached the
     // present end of the log.
-    plan.memory.sync_floor_due = true;
-    plan.memory.sync_floor_after = plan.now;
+    owned(plan.memory).sync_floor_due = true;
+    owned(plan.memory).sync_floor_after = plan.now;
     return write_voters(plan, still);
   }
   // Record the new name of a voter that was renamed only in case or after 63 bytes. The checks of a
@@ -379,7 +380,7 @@ bool leave_sync(Plan& plan) {
   const auto patience = times::leave_sync(plan.t.loop_wait);
   if (plan.mem.leaving_sync_since == TimePoint{} ||
       plan.now >= plan.mem.leaving_sync_since + 2 * patience)
-    plan.memory.leaving_sync_since = plan.now;
+    owned(plan.memory).leaving_sync_since = plan.now;
   return plan.waits_until(plan.mem.leaving_sync_since + patience);
 }
 

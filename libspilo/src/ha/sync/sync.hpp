@@ -7,6 +7,8 @@
 
 namespace spilo::ha::sync {
 
+inline constexpr Owner<SyncMemory> owned;
+
 using data::Voters;
 
 // A member that streams from this primary.

@@ -124,7 +124,7 @@ bool name_is_shared(Plan& plan, const Member& member) {
 // Keeps the member in `other_wal` until its data are replaced. Only the member's own report counts,
 // because another server can stream under its name.
 void note_other_wal(Plan& plan, const Member& member) {
-  auto& known = plan.memory.other_wal;
+  auto& known = owned(plan.memory).other_wal;
   if (member.home.empty()) return;
   const auto before = known.find(member.name);
   if (before != known.end() && !same_data(before->second, member.home)) known.erase(before);
@@ -145,8 +145,8 @@ std::vector<Member> possible_standbys(const Situation& s) {
 }
 
 void find_shared_names(Plan& plan) {
-  auto& shared = plan.memory.shared_names;
-  auto& used = plan.memory.slots_used;
+  auto& shared = owned(plan.memory).shared_names;
+  auto& used = owned(plan.memory).slots_used;
   used = plan.config.use_slots && (used || std::ranges::any_of(plan.node->wal_senders, uses_slot));
   for (const auto& member : possible_standbys(plan)) {
     if (member.name == plan.id.node || plan.id.plant.no_stranger_check) continue;
@@ -227,9 +227,9 @@ bool lacks_unmanaged_standbys(const Situation& s) {
 
 void watch_unmanaged_names(Plan& plan) {
   const bool lacking = lacks_unmanaged_standbys(plan);
-  note_since(plan.memory.no_standby_since, lacking, plan.now);
+  note_since(owned(plan.memory).no_standby_since, lacking, plan.now);
   if (!lacking || plan.waits_until(plan.mem.no_standby_since + patience(plan))) return;
-  plan.memory.sync_problem = fmt::format(
+  owned(plan.memory).sync_problem = fmt::format(
       "commits wait: too few standbys match synchronous_standby_names ({}). Members stream under "
       "their node names. Start the standby, correct this setting, or switch synchronous_mode on",
       plan.node->sync_names_text);
@@ -248,28 +248,28 @@ void report_waiting_commits(Plan& plan) {
   const auto place = ZoneRule(plan.config, plan.id.zone).required_place();
   const auto waiting = place.empty() ? "commits wait" : "commits wait for a standby " + place;
   const int needed = plan.node->sync_names.count;
-  const bool too_few = lacks_standbys(plan, needed, plan.memory.too_few_standbys_since);
-  if (lacks_standbys(plan, std::min(needed, 1), plan.memory.no_standby_since)) {
-    plan.memory.unconfirmed = true;
-    plan.memory.sync_problem = waiting + ": no synchronous standby is connected";
+  const bool too_few = lacks_standbys(plan, needed, owned(plan.memory).too_few_standbys_since);
+  if (lacks_standbys(plan, std::min(needed, 1), owned(plan.memory).no_standby_since)) {
+    owned(plan.memory).unconfirmed = true;
+    owned(plan.memory).sync_problem = waiting + ": no synchronous standby is connected";
     const auto failed = plan.f.failed_writes.find(InFlight::sync);
     if (failed != plan.f.failed_writes.end() && failed->second.in_a_row > 2)
-      plan.memory.sync_problem +=
+      owned(plan.memory).sync_problem +=
           ", and no other one can replace it while writes to the store fail";
-    plan.memory.sync_problem += cause;
+    owned(plan.memory).sync_problem += cause;
     return;
   }
   const auto silent = missing_confirmations(plan);
-  if (auto& problem = plan.memory.sync_problem; silent.empty() && too_few)
+  if (auto& problem = owned(plan.memory).sync_problem; silent.empty() && too_few)
     problem = fmt::format("{}: too few standbys match synchronous_standby_names = '{}'{}{}",
                           waiting,
                           plan.node->sync_names_text,
                           problem.empty() ? "" : "; ",
                           problem);
   if (silent.empty()) return;
-  plan.memory.unconfirmed = std::ranges::none_of(
+  owned(plan.memory).unconfirmed = std::ranges::none_of(
       plan.node->wal_senders, [&](const auto& sender) { return could_confirm(plan, sender); });
-  plan.memory.sync_problem = fmt::format(
+  owned(plan.memory).sync_problem = fmt::format(
       "{}: {} confirmed nothing for {:.0f}s{}", waiting, silent, in_seconds(patience(plan)), cause);
 }
 
@@ -294,14 +294,15 @@ bool is_silent(const Situation& s, const WalSender& sender) {
 }
 
 void watch_standbys(Plan& plan) {
-  plan.memory.sync_problem.clear();
-  plan.memory.unconfirmed = false;
-  if (!plan.config.use_slots) plan.memory.slots_optional_until = plan.now + plan.t.ttl;
-  if (plan.leader_other) plan.memory.other_wal.clear();  // this node may get that member's WAL now
+  owned(plan.memory).sync_problem.clear();
+  owned(plan.memory).unconfirmed = false;
+  if (!plan.config.use_slots) owned(plan.memory).slots_optional_until = plan.now + plan.t.ttl;
+  if (plan.leader_other)
+    owned(plan.memory).other_wal.clear();  // this node may get that member's WAL now
   if (!has_standbys(plan)) {
-    plan.memory.shared_names.clear();
-    plan.memory.sync_names_failed = false;
-    plan.memory.too_few_standbys_since = TimePoint{};
+    owned(plan.memory).shared_names.clear();
+    owned(plan.memory).sync_names_failed = false;
+    owned(plan.memory).too_few_standbys_since = TimePoint{};
     return watch_unmanaged_names(plan);
   }
   find_shared_names(plan);
@@ -310,16 +311,16 @@ void watch_standbys(Plan& plan) {
   // when the name is trusted again.
   if (std::ranges::any_of(plan.node->sync_names.names,
                           [&](const NodeName& name) { return shares_name(plan, name); }))
-    plan.memory.sync_floor_due = true;
+    owned(plan.memory).sync_floor_due = true;
   const auto report = [&](const std::string& problem) {
-    plan.memory.sync_problem += (plan.mem.sync_problem.empty() ? "" : "; ") + problem;
+    owned(plan.memory).sync_problem += (plan.mem.sync_problem.empty() ? "" : "; ") + problem;
   };
   for (const auto& [name, until] : plan.mem.shared_names) report(why_untrusted(plan, name));
   const bool may_wait = !plan.cluster->sync.voters.empty() || plan.mem.sync_in_force.count > 0;
   if (!plan.node->problem.empty() && may_wait)
     report("commits may wait: the agent can't check the synchronous standbys until it can log in");
   if (has_no_wal_senders(*plan.node)) {
-    plan.memory.sync_problem =
+    owned(plan.memory).sync_problem =
         "commits wait for no standby, because PostgreSQL was started with max_wal_senders = 0. "
         "Run `spiloctl restart`";
     return;
@@ -334,13 +335,13 @@ void watch_standbys(Plan& plan) {
 }
 
 void note_unconfirmed_handover(Plan& plan) {
-  plan.memory.unconfirmed_left_at = plan.now;
+  owned(plan.memory).unconfirmed_left_at = plan.now;
 }
 
 void tell_reached(Plan& plan) {
   const auto* leader = plan.cluster == nullptr ? nullptr : plan.leader_member();
   if (!plan.leader_other || leader == nullptr || !leader->unconfirmed)
-    return plan.memory.reaches.clear();
+    return owned(plan.memory).reaches.clear();
   auto probes = probe(plan, other_members(plan), plan.now - 2s);
   plan.wake_at(plan.now + 1s);
   if (!probes.waiting_for.empty()) return;
@@ -350,16 +351,16 @@ void tell_reached(Plan& plan) {
   if (last == plan.f.peers.end() || last->second.asked_at < plan.now - 5s) return;
   if (std::ranges::count(probes.answers, &last->second) == 0)
     probes.answers.push_back(&last->second);
-  plan.memory.reaches.clear();
+  owned(plan.memory).reaches.clear();
   // The leader's agent can answer although a firewall lets no packet through to its PostgreSQL.
   const auto since = plan.mem.not_streaming_since;
   const bool no_wal = since != TimePoint{} && plan.now >= since + streaming_patience;
   for (const auto* peer : probes.answers) {
     if (no_wal && peer->node == leader->name) continue;
     if (peer->answered || peer->no_data || !peer->in_recovery)
-      plan.memory.reaches.push_back(peer->node);
+      owned(plan.memory).reaches.push_back(peer->node);
   }
-  std::ranges::sort(plan.memory.reaches);
+  std::ranges::sort(owned(plan.memory).reaches);
 }
 
 }  // namespace spilo::ha::sync

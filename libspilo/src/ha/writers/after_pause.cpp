@@ -39,7 +39,7 @@ bool may_be_restarting(const Situation& s, const NodeName& member, const ServerO
 }  // namespace
 
 void note_servers_of_pause(Update& u, bool paused) {
-  auto& servers = u.memory.servers_of_pause;
+  auto& servers = owned(u.memory).servers_of_pause;
   // A leader may be about to lose its lock if its key shows the pause, a stopped server or a
   // replica.
   const auto& view = *u.f.cluster;
@@ -53,9 +53,9 @@ void note_servers_of_pause(Update& u, bool paused) {
       servers[member.name].conn_url = member.conn_url;
 }
 
-void ask_servers_of_pause(Inquiry& s, Memory& memory) {
+void ask_servers_of_pause(Inquiry& s, Writable<Memory> memory) {
   if (s.cluster == nullptr || s.node == nullptr) return;
-  for (auto& [member, server] : memory.servers_of_pause)
+  for (auto& [member, server] : owned(memory).servers_of_pause)
     if (is_checked(s, member) && (server.answered_at == TimePoint{} || needs_answer(s, member) ||
                                   server.led_at != TimePoint{}))
       ask_for_role(s, member, server);
@@ -100,7 +100,7 @@ bool member_was_promoted(Inquiry& s) {
 
 void recall_servers_of_pause(Update& u, const ClusterMemory& notes) {
   for (const auto& [name, conn_url] : notes.servers_of_pause) {
-    auto& server = u.memory.servers_of_pause[name];
+    auto& server = owned(u.memory).servers_of_pause[name];
     if (server.conn_url.empty()) server.conn_url = conn_url;
     if (server.answered_at != TimePoint{}) continue;
     if (name == notes.promoted_in_pause) server.led_at = u.mem.started_at;

@@ -49,17 +49,17 @@ Finding judge_creator(const Situation& situation) {
   return s.conclude(creator_may_write(s));
 }
 
-void note_possible_writer(Memory& memory) {
-  memory.positions_count_from = TimePoint::max();
+void note_possible_writer(Writable<Memory> memory) {
+  owned(memory).positions_count_from = TimePoint::max();
 }
 
-void note_writer_beside(const Situation& s, Memory& memory) {
+void note_writer_beside(const Situation& s, Writable<Memory> memory) {
   note_possible_writer(memory);
-  memory.led_beside_at = s.now;
+  owned(memory).led_beside_at = s.now;
 }
 
-TimePoint quiet_since(const Situation& s, Memory& memory) {
-  return memory.positions_count_from = std::min(s.mem.positions_count_from, s.now);
+TimePoint quiet_since(const Situation& s, Writable<Memory> memory) {
+  return owned(memory).positions_count_from = std::min(s.mem.positions_count_from, s.now);
 }
 
 }  // namespace spilo::ha::writers

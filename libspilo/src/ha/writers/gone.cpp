@@ -107,15 +107,15 @@ void note_lost_stream(Update& u, const NodeView& view) {
   if (!u.f.cluster || !before || before->streaming == view.streaming) return;
   if (view.streaming && view.fenced_in != 0) return;  // a fetch from another standby
   if (view.streaming) {
-    u.memory.suspicion = {};
+    owned(u.memory).suspicion = {};
     return;
   }
   // A task ends a stream on purpose.
   if (u.f.task || !view.has_started() || view.upstream != before->upstream) return;
-  u.memory.suspicion = {.grant = u.f.cluster->term.number, .since = u.now};
+  owned(u.memory).suspicion = {.grant = u.f.cluster->term.number, .since = u.now};
 }
 
-void check_suspicion(Inquiry& s, Memory& memory) {
+void check_suspicion(Inquiry& s, Writable<Memory> memory) {
   const auto* present = present_suspicion(s.f, s.mem);
   const bool open = is_open(present, s.now);
   // Another member may have revoked the lock, while this node had no stream to lose.
@@ -131,7 +131,7 @@ void check_suspicion(Inquiry& s, Memory& memory) {
   if (suspicion.stage == Stage::asking && both_refuse(s, *leader, suspicion.since))
     suspicion.stage = Stage::refused;
   if (suspicion.stage == Stage::refused) hear_members(s, *leader, suspicion);
-  memory.suspicion = std::move(suspicion);
+  owned(memory).suspicion = std::move(suspicion);
 }
 
 bool is_suspicious(const Situation& s) {

@@ -9,12 +9,12 @@ void note_reported_lease(Update& u, const ClusterView& view, const LeaderKey* be
   const auto& holder = view.leader->holder;
   const auto* told = view.member(holder);
   const auto* earlier = before != nullptr ? u.f.cluster->member(holder) : nullptr;
-  if (before == nullptr || before->holder != holder) u.memory.lease_told = TimePoint{};
+  if (before == nullptr || before->holder != holder) owned(u.memory).lease_told = TimePoint{};
   // Use the rest of the lease that the leader reports only if the report is new: the age of an
   // old one is unknown.
   if (told != nullptr && earlier != nullptr && *told != *earlier && told->lease_left > Duration{})
-    u.memory.lease_told = u.now + told->lease_left;
-  u.memory.lease_may_last = TimePoint{};
+    owned(u.memory).lease_told = u.now + told->lease_left;
+  owned(u.memory).lease_may_last = TimePoint{};
 }
 
 // Estimates how long the previous leader can still rely on its lease. A leader key that was not
@@ -29,7 +29,7 @@ void note_lost_key(Update& u, const ClusterView& view, const LeaderKey* before) 
     // member key vanishes much later, a person may have deleted it, too.
     const bool together = u.now < u.mem.unlocked_since + slack;
     if (view.member(last_leader(view, u.mem)) == nullptr && !early && together)
-      u.memory.lease_may_last = TimePoint{};
+      owned(u.memory).lease_may_last = TimePoint{};
     return;
   }
   const auto* owner = view.member(before->holder);
@@ -38,7 +38,7 @@ void note_lost_key(Update& u, const ClusterView& view, const LeaderKey* before) 
   const bool expired = !session_lives && !early;
   const auto& term = view.term;
   if (before->holder == u.id.node || term.released_by(before->holder) || expired) return;
-  u.memory.lease_may_last =
+  owned(u.memory).lease_may_last =
       u.now + std::max({timing(u.id, u.f).ttl, term.ttl, u.mem.lease_told - u.now});
 }
 
@@ -99,10 +99,11 @@ void note_new_session(Update& u) {
   if (!u.f.session.empty() || u.now >= u.f.lease_end || !u.f.cluster) return;
   const auto& view = *u.f.cluster;
   const auto ttl = std::max(timing(u.id, u.f).ttl, view.term.ttl);
-  u.memory.lease_told = u.now + ttl;  // for a leader key that vanishes later: see note_lost_key()
+  owned(u.memory).lease_told =
+      u.now + ttl;  // for a leader key that vanishes later: see note_lost_key()
   const auto& last = last_leader(view, u.mem);
   if (!view.leader && !last.empty() && last != u.id.node && !view.term.released_by(last))
-    u.memory.lease_may_last = std::max(u.mem.lease_may_last, u.mem.unlocked_since + ttl);
+    owned(u.memory).lease_may_last = std::max(u.mem.lease_may_last, u.mem.unlocked_since + ttl);
 }
 
 void note_lease(Update& u, const ClusterView& view) {
@@ -112,13 +113,13 @@ void note_lease(Update& u, const ClusterView& view) {
   const auto& holder = view.term.holder;
   // Another node has led since our previous read, and is gone again. This agent did not see that
   // leader, because it was suspended or cut off from the store.
-  if (!view.leader && !holder.empty() && holder != u.id.node) u.memory.last_leader = holder;
+  if (!view.leader && !holder.empty() && holder != u.id.node) owned(u.memory).last_leader = holder;
   // A new grant has our name. If another machine got it, only `term` tells where that machine is.
-  if (holder == u.id.node && !u.restored()) u.memory.last_leader = NodeName();
+  if (holder == u.id.node && !u.restored()) owned(u.memory).last_leader = NodeName();
 }
 
 void note_forgotten_leader(Update& u, const NodeName& leader) {
-  if (u.mem.last_leader.empty() && leader != u.id.node) u.memory.last_leader = leader;
+  if (u.mem.last_leader.empty() && leader != u.id.node) owned(u.memory).last_leader = leader;
 }
 
 void note_leader(Update& u, const ClusterView& view) {
@@ -126,8 +127,8 @@ void note_leader(Update& u, const ClusterView& view) {
   // leader that this node remembers.
   const bool other = view.leader && view.leader->holder != u.id.node;
   if (other && !u.restored() && !store::names_no_leader(u, view))
-    u.memory.last_leader = view.leader->holder;
-  std::erase_if(u.memory.promises, [&](const auto& given) {
+    owned(u.memory).last_leader = view.leader->holder;
+  std::erase_if(owned(u.memory).promises, [&](const auto& given) {
     const auto& [leader, promise] = given;
     const bool replaced = view.term.number > promise.term && view.term.holder != leader;
     return u.now >= promise.until || (replaced && view.read_started >= promise.given);
@@ -135,8 +136,8 @@ void note_leader(Update& u, const ClusterView& view) {
 }
 
 void note_grant(Update& u) {
-  u.memory.last_leader = NodeName();
-  u.memory.promises.clear();
+  owned(u.memory).last_leader = NodeName();
+  owned(u.memory).promises.clear();
 }
 
 }  // namespace spilo::ha::writers

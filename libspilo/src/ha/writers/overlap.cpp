@@ -25,7 +25,7 @@ void note_overlap(Update& u) {
   // The age of the value is unknown, so its time counts from now.
   const auto& term = u.f.cluster->term;
   if (u.mem.overlap.term != term.version)
-    u.memory.overlap = Overlap{term.version, u.now + term.overlap};
+    owned(u.memory).overlap = Overlap{term.version, u.now + term.overlap};
 }
 
 std::chrono::milliseconds overlap_left(const Situation& s) {

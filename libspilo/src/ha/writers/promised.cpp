@@ -85,7 +85,7 @@ TimePoint last_promise_over(const Situation& s) {
          s.longest_lease();
 }
 
-bool named_beside_leader(Inquiry& s, Memory& memory) {
+bool named_beside_leader(Inquiry& s, Writable<Memory> memory) {
   const bool unlisted = overrides_failsafe(s);
   if (!unlisted && (!s.paused || s.cluster->term.released)) return false;
   const auto others = unlisted ? listed_in_failsafe(s) : std::vector<Member>();
@@ -135,15 +135,17 @@ void note_address(Update& u, const FailsafeQuestion& question) {
   const auto& term = u.f.cluster->term;
   if (u.f.node && u.f.node->streaming) return;
   if (question.leader != term.holder || question.term < term.number) return;
-  u.memory.address_heard = question.conn_url;
-  u.memory.address_heard_in = term.version;
+  owned(u.memory).address_heard = question.conn_url;
+  owned(u.memory).address_heard_in = term.version;
 }
 
-void note_reported_promise(Memory& memory, TimePoint now) {
-  memory.promise_reported_at = now;
+void note_reported_promise(Writable<Memory> memory, TimePoint now) {
+  owned(memory).promise_reported_at = now;
 }
 
-std::string give_promise(const Situation& s, Memory& memory, const FailsafeQuestion& question) {
+std::string give_promise(const Situation& s,
+                         Writable<Memory> memory,
+                         const FailsafeQuestion& question) {
   // This node can't promise to leave the lock alone if it leads or is just taking the lock. If it
   // has not read the store for long, the lock still seems to be its own. A question from a later
   // grant shows that it is not.
@@ -153,7 +155,7 @@ std::string give_promise(const Situation& s, Memory& memory, const FailsafeQuest
   if (s.writable || lock_mine || s.busy(InFlight::acquire)) return "Running as a leader";
   if (const auto next = successor(s, question); !next.empty()) return next.str() + " has led since";
   if (data::has_left_grant(s, question.term)) return "This standby has voted for a new leader";
-  auto& promise = memory.promises[question.leader];
+  auto& promise = owned(memory).promises[question.leader];
   promise.given = s.now;
   // The leader relies on the ttl in its question, which can be longer than the one that this node
   // has read. So promise for the longer of the two. A new promise never shortens an earlier one.

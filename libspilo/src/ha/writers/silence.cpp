@@ -106,7 +106,7 @@ void note_probes(Update& u, const LeaderProbed& event) {
   silence.grant = event.grant;
   silence.result = event.result;
   silence.since = u.now;
-  u.memory.silence = std::move(silence);
+  owned(u.memory).silence = std::move(silence);
 }
 
 void note_first_answer(Update& u, const PeerStatus& peer) {
@@ -115,10 +115,10 @@ void note_first_answer(Update& u, const PeerStatus& peer) {
   if (known.first_answers.contains(peer.node)) return;
   auto silence = known;
   silence.first_answers[peer.node] = u.now;
-  u.memory.silence = std::move(silence);
+  owned(u.memory).silence = std::move(silence);
 }
 
-void check_silence(Inquiry& s, Memory& memory) {
+void check_silence(Inquiry& s, Writable<Memory> memory) {
   const auto result = probe_result(s.f, s.mem);
   if (!misses_answers(result) || s.node == nullptr || !allows_revocation(s)) return;
 
@@ -138,7 +138,7 @@ void check_silence(Inquiry& s, Memory& memory) {
   auto silence = s.mem.silence;
   silence.silenced_in = silence.grant;
   silence.silenced_key = *key;
-  memory.silence = std::move(silence);
+  owned(memory).silence = std::move(silence);
 }
 
 bool is_found_silent(const Situation& s) {

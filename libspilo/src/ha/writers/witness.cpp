@@ -29,8 +29,8 @@ Sign sign_of(const LastPrimaryAnswered& event) {
 
 // Notes whether the last leader's server may accept writes, and since when.
 void note_role(Update& u, LastPrimaryAnswered event) {
-  auto& led_at = u.facts.last_primary_led_at;
-  auto& refusal = u.facts.last_primary_refusal;
+  auto& led_at = owned(u.facts).last_primary_led_at;
+  auto& refusal = owned(u.facts).last_primary_refusal;
   // If its address refuses the connection, the server is down. But it has run without its agent
   // until now, and the person who stopped it might only be restarting it.
   constexpr Duration restart = 5s;
@@ -67,11 +67,11 @@ void note_role(Update& u, LastPrimaryAnswered event) {
 void note_observation(Update& u, const NodeView& view) {
   if (!u.f.node || u.f.node->end_of_wal_files() != view.end_of_wal_files() ||
       u.f.node->timeline != view.timeline)
-    u.facts.wal_came_before = u.now;
+    owned(u.facts).wal_came_before = u.now;
   if (!view.streaming) return;
-  u.facts.has_streamed = true;
+  owned(u.facts).has_streamed = true;
   if (u.f.node && u.f.node->streaming && u.f.node->received < view.received)
-    u.facts.wal_came_after = u.f.node->observed_at;
+    owned(u.facts).wal_came_after = u.f.node->observed_at;
 }
 
 void note_answer(Update& u, LastPrimaryAnswered event) {
@@ -80,17 +80,19 @@ void note_answer(Update& u, LastPrimaryAnswered event) {
   // another late one: each question is late while the name service is silent.
   const bool was_late =
       u.f.last_primary_late_at != TimePoint{} && u.f.last_primary_late_at >= u.mem.unlocked_since;
-  if (!event.refusal.empty() || was_late) u.facts.last_primary_answered_at = u.now;
-  u.facts.last_primary_late_at = u.now >= asked_at + 1500ms ? asked_at : TimePoint{};
+  if (!event.refusal.empty() || was_late) owned(u.facts).last_primary_answered_at = u.now;
+  owned(u.facts).last_primary_late_at = u.now >= asked_at + 1500ms ? asked_at : TimePoint{};
   const bool denied = sign_of(event) == Sign::standby;
-  (denied ? u.facts.last_primary_denied_at : u.facts.last_primary_undenied_at) = asked_at;
-  if (event.leads == true && event.refusal.empty()) u.facts.last_primary_affirmed_at = asked_at;
-  u.facts.last_primary_instead = event.instead;
+  (denied ? owned(u.facts).last_primary_denied_at : owned(u.facts).last_primary_undenied_at) =
+      asked_at;
+  if (event.leads == true && event.refusal.empty())
+    owned(u.facts).last_primary_affirmed_at = asked_at;
+  owned(u.facts).last_primary_instead = event.instead;
   note_role(u, std::move(event));
 }
 
 void note_role_after_pause(Update& u, const LastPrimaryAnswered& event) {
-  const auto found = u.memory.servers_of_pause.find(event.after_pause);
+  const auto found = owned(u.memory).servers_of_pause.find(event.after_pause);
   // Ignore the answer if another pause has begun since the question.
   if (found == u.mem.servers_of_pause.end() || found->second.asked_at == TimePoint{}) return;
   auto& server = found->second;

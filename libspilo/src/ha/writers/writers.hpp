@@ -10,6 +10,8 @@
 
 namespace spilo::ha::writers {
 
+inline constexpr Owner<WritersFacts, WritersMemory> owned;
+
 // Why another server may still accept writes. rule_out() judges all of them, in this order.
 enum class Danger {
   promised,             // this node has promised a leader not to take the lock
@@ -35,7 +37,7 @@ class NoOtherWriter {
 void note_servers_of_pause(Update& u, bool paused);
 // Asks whether a person has promoted a member during the last pause. It also asks while another
 // rule delays the election, because a server that stops in that time may have accepted writes.
-void ask_servers_of_pause(Inquiry& s, Memory& memory);
+void ask_servers_of_pause(Inquiry& s, Writable<Memory> memory);
 void recall_servers_of_pause(Update& u, const ClusterMemory& notes);
 
 // ---- dangers.cpp
@@ -46,17 +48,17 @@ Verdict<NoOtherWriter> rule_out(const Situation& situation);
 // Finds out whether the server of another node's unfinished creation forbids a new cluster.
 Finding judge_creator(const Situation& situation);
 // The last leader may still acknowledge commits, so no WAL position counts yet.
-void note_possible_writer(Memory& memory);
+void note_possible_writer(Writable<Memory> memory);
 // The paused leader's server runs beside this primary.
-void note_writer_beside(const Situation& s, Memory& memory);
+void note_writer_beside(const Situation& s, Writable<Memory> memory);
 // Call this when no writer is left. Returns the time from which WAL positions count in an election.
-TimePoint quiet_since(const Situation& s, Memory& memory);
+TimePoint quiet_since(const Situation& s, Writable<Memory> memory);
 
 // ---- gone.cpp
 // Begins to suspect the leader if our replica has lost its stream.
 void note_lost_stream(Update& u, const NodeView& view);
 // Finds out whether the processes of a suspected leader are gone.
-void check_suspicion(Inquiry& s, Memory& memory);
+void check_suspicion(Inquiry& s, Writable<Memory> memory);
 // Whether the holder of the last grant is gone or silent, and the fence lets this node end its
 // lease early.
 bool may_revoke(const Situation& s);
@@ -97,24 +99,26 @@ bool overrides_failsafe(const Situation& s);
 TimePoint last_promise_over(const Situation& s);
 // Returns true if the named node must wait, because the last leader may still lead. That leader
 // might rely on failsafe promises, or the pause might have kept its server running.
-bool named_beside_leader(Inquiry& s, Memory& memory);
+bool named_beside_leader(Inquiry& s, Writable<Memory> memory);
 // Returns a leader to which this node has promised not to take the lock. Null: no promise applies.
 const NodeName* promised_leader(const Situation& s);
 // Notes the address in a leader's request for a promise. A replica that streams needs no other
 // address, and a new `connect_address` can be wrong.
 void note_address(Update& u, const FailsafeQuestion& question);
 // A member has reported that a leader relies on its promise.
-void note_reported_promise(Memory& memory, TimePoint now);
+void note_reported_promise(Writable<Memory> memory, TimePoint now);
 // Promises the sender of `question` not to take the lock. Returns why this node refuses; empty: it
 // has promised.
-std::string give_promise(const Situation& s, Memory& memory, const FailsafeQuestion& question);
+std::string give_promise(const Situation& s,
+                         Writable<Memory> memory,
+                         const FailsafeQuestion& question);
 
 // ---- silence.cpp
 void note_probes(Update& u, const LeaderProbed& event);
 // Notes that the network between this node and `peer` works while the leader does not answer.
 void note_first_answer(Update& u, const PeerStatus& peer);
 // Finds out whether the other members find the leader silent, too.
-void check_silence(Inquiry& s, Memory& memory);
+void check_silence(Inquiry& s, Writable<Memory> memory);
 // The leader whose lock was revoked for its silence, while its lease may last. An election does not
 // wait for its answers. Empty: there is none.
 NodeName silenced_leader(const Situation& s);
