@@ -29,6 +29,32 @@ TEST_CASE("a compaction ends a wait, and the next wait works" * no_etcd) {
   CHECK(w.changed(store, dcs::Index{now}, 30s).has_value());
 }
 
+TEST_CASE("an open watch reports writes with their values, but no deletion" * no_etcd) {
+  EtcdCluster etcd;
+  EtcdWorld w;
+  auto& store = w.store(etcd.urls());
+  REQUIRE(w.renew(store, 600s).has_value());
+  const dcs::Index first{index_of(w.read(store))};
+  auto seen = first;
+  const auto next_report = [&] {
+    const auto changed = w.changed(store, seen, 30s);
+    REQUIRE(changed.has_value());
+    return store.reported_writes(std::exchange(seen, *changed), *changed);
+  };
+  REQUIRE(w.put(store, "config", "1").has_value());
+  CHECK(next_report().empty());  // the watch is new
+
+  REQUIRE(w.put(store, "members/n2", "a", 30s, dcs::Binding::session).has_value());
+  const auto writes = next_report();
+  const auto snapshot = w.read(store);
+  REQUIRE(snapshot.has_value());
+  CHECK(writes == std::vector{*snapshot->find("members/n2")});
+  CHECK(store.reported_writes(first, seen).empty());
+
+  REQUIRE(run(w.io, store.end_session(w.in(30s))).has_value());
+  CHECK(next_report().empty());
+}
+
 TEST_CASE("an idle client costs one watch, and a renewal one call" * no_etcd) {
   EtcdCluster etcd;
   EtcdWorld w;

@@ -174,6 +174,21 @@ TEST_CASE("leases: granted, kept alive, gone") {
     CHECK(wire::parse_lease(parsed(std::string(R"({"TTL":)") + ttl + "}")).ttl_seconds == 0);
 }
 
+TEST_CASE("a line of a watch has its writes only if they are all changes up to its revision") {
+  const auto writes = [](const std::string& events, const std::string& more = "") {
+    const auto line = R"({"result":{)" + header + more + R"(,"events":[)" + events + "]}}";
+    return wire::parse_watch(line, base)->writes;
+  };
+  const auto put = R"({"kv":)" + kv(base + "members/n2", R"(,"value":"YQ==","lease":"5")") + "}";
+  CHECK(writes(put) == std::vector{dcs::Entry("members/n2", "a", Version{3, 7}, SessionId("5"))});
+  CHECK(writes(put, R"(,"fragment":true)").empty());
+  CHECK(writes(put + R"(,{"type":"DELETE","kv":)" + kv(base + "leader", "") + "}").empty());
+  CHECK(writes(put + ",{}").empty());
+  const auto earlier = R"({"kv":{"key":")" + wire::base64(base + "members/n2") +
+                       R"(","create_revision":"3","mod_revision":"6"}})";
+  CHECK(writes(earlier).empty());
+}
+
 TEST_CASE("lines of a watch") {
   const auto created = wire::parse_watch(R"({"result":{)" + header + R"(,"created":true}})");
   CHECK(created->created);

@@ -39,6 +39,9 @@ class Watch {
   MemberPtr member;
   std::uint64_t shown = 0;  // the newest revision in its messages
   std::uint64_t due = 0;    // the store's revision at the last renewal
+  // The revisions of its last two messages with events; 0: none. `writes` has the changes between.
+  std::uint64_t previous = 0, last = 0;
+  std::vector<dcs::Entry> writes;
 };
 
 }  // namespace
@@ -435,8 +438,8 @@ Async<std::optional<dcs::Index>> EtcdStore::Impl::read_watch(dcs::Index seen,
       co_return line.error();
     if (line.has_error() && unseen != 0)
       co_return std::optional<dcs::Index>(dcs::Index{std::max(seen.value, unseen)});
-    const auto message =
-        line.has_error() ? Result<wire::WatchMessage>(line.error()) : wire::parse_watch(*line);
+    auto message = line.has_error() ? Result<wire::WatchMessage>(line.error())
+                                    : wire::parse_watch(*line, base);
     if (message.has_value() && !message->canceled) {
       if (watch) watch->shown = std::max(watch->shown, message->header.revision);
       // The member lags behind, or the store has a new history with lower revisions. The watch
@@ -444,6 +447,10 @@ Async<std::optional<dcs::Index>> EtcdStore::Impl::read_watch(dcs::Index seen,
       if (message->created && message->header.revision < seen.value)
         co_return std::optional<dcs::Index>(dcs::Index{message->header.revision});
       newest = std::max(newest, message->newest);
+      if (watch && message->newest != 0) {
+        watch->previous = std::exchange(watch->last, message->newest);
+        watch->writes = std::move(message->writes);
+      }
       co_return nothing;
     }
     watch.reset();
@@ -538,6 +545,17 @@ Async<void> EtcdStore::end_session(TimePoint deadline) {
 }
 Async<dcs::Index> EtcdStore::changed_since(dcs::Index seen, TimePoint deadline) {
   return impl_->changed_since(seen, deadline);
+}
+// The first message of a watch does not count, because etcd may have been restored before it.
+std::vector<dcs::Entry> EtcdStore::reported_writes(dcs::Index seen, dcs::Index reported) {
+  const auto& watch = impl_->watch;
+  if (!watch || watch->previous == 0) return {};
+  if (seen.value < watch->previous || reported.value != watch->last) return {};
+  std::vector<dcs::Entry> writes;
+  std::ranges::copy_if(watch->writes, std::back_inserter(writes), [&](const dcs::Entry& one) {
+    return one.version.count > seen.value;
+  });
+  return writes;
 }
 Result<void> EtcdStore::use_credentials(std::string username,
                                         std::string password,

@@ -113,6 +113,7 @@ class EtcdStore final : public dcs::Store {
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override;
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
+  std::vector<dcs::Entry> reported_writes(dcs::Index seen, dcs::Index reported) override;
 
   // The names of the clusters in the same name space.
   Async<std::set<std::string>> clusters(TimePoint deadline);

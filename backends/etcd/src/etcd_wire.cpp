@@ -175,6 +175,37 @@ Header header_of(const json::Value& answer) noexcept {
   return out;
 }
 
+namespace {
+
+// Returns nothing for a key that is not below `base`, or has no revisions.
+std::optional<dcs::Entry> entry_of(const json::Value& kv, std::string_view base) {
+  const auto key = from_base64(kv.get_string("key"));
+  auto value = from_base64(kv.get_string("value"));
+  const auto version = version_of(kv);
+  if (!key || !value || !key->starts_with(base) || version.era == 0 || version.count == 0)
+    return {};
+  const auto lease = number(kv, "lease");
+  return dcs::Entry(key->substr(base.size()),
+                    std::move(*value),
+                    version,
+                    lease == 0 ? SessionId() : SessionId(std::to_string(lease)));
+}
+
+// Returns the events of a watch as entries. Empty: one of them is not a write.
+std::vector<dcs::Entry> writes_in(const json::Array& events, std::string_view base) {
+  std::vector<dcs::Entry> writes;
+  for (const auto& event : events) {
+    const auto* kv = event.find("kv");
+    if (kv == nullptr || event.get_string("type") == "DELETE") return {};
+    auto entry = entry_of(*kv, base);
+    if (!entry) return {};
+    writes.push_back(std::move(*entry));
+  }
+  return writes;
+}
+
+}  // namespace
+
 Result<dcs::Snapshot> parse_range(const json::Value& answer, std::string_view base) {
   const auto header = header_of(answer);
   if (header.revision == 0)
@@ -186,11 +217,8 @@ Result<dcs::Snapshot> parse_range(const json::Value& answer, std::string_view ba
     return Error(errc::protocol, "\"kvs\" of a range answer is no list");
   if (list != nullptr) entries.reserve(list->size());
   for (std::size_t i = 0; list != nullptr && i < list->size(); ++i) {
-    const auto& kv = (*list)[i];
-    const auto key = from_base64(kv.get_string("key"));
-    auto value = from_base64(kv.get_string("value"));
-    const auto version = version_of(kv);
-    if (!key || !value || !key->starts_with(base) || version.era == 0 || version.count == 0)
+    auto entry = entry_of((*list)[i], base);
+    if (!entry)
       return Error(
           errc::protocol,
           fmt::format(
@@ -198,11 +226,7 @@ Result<dcs::Snapshot> parse_range(const json::Value& answer, std::string_view ba
               i,
               list->size(),
               base));
-    const auto lease = number(kv, "lease");
-    entries.emplace_back(key->substr(base.size()),
-                         std::move(*value),
-                         version,
-                         lease == 0 ? SessionId() : SessionId(std::to_string(lease)));
+    entries.push_back(std::move(*entry));
   }
   return dcs::Snapshot(std::move(entries), dcs::Index{header.revision}, true);
 }
@@ -255,7 +279,7 @@ LeaseAnswer parse_lease(const json::Value& answer) {
   return out;
 }
 
-Result<WatchMessage> parse_watch(std::string_view line) {
+Result<WatchMessage> parse_watch(std::string_view line, std::string_view base) {
   const auto document = json::parse(line);
   if (document.has_error()) return document.error().in("a line of a watch");
   if (document->find("error") != nullptr) {
@@ -277,6 +301,9 @@ Result<WatchMessage> parse_watch(std::string_view line) {
     for (const auto& event : *list)
       if (const auto* kv = event.find("kv"))
         out.newest = std::max(out.newest, number(*kv, "mod_revision"));
+    // More events up to the header's revision can follow a fragment, or a watch that catches up.
+    if (out.newest == out.header.revision && !result->get_bool("fragment"))
+      out.writes = writes_in(*list, base);
     // An event is a change even if its revision can't be read. So use at least the revision in the
     // header.
     if (!list->empty()) out.newest = std::max(out.newest, out.header.revision);

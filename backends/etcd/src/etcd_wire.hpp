@@ -69,6 +69,8 @@ struct WatchMessage {
   std::uint64_t newest = 0;  // the greatest revision of its events; 0: no events
   std::string reason;
   std::uint64_t watch_id = 0;
+  // The events, if all are writes below `base`, and no event up to `newest` is still to come.
+  std::vector<dcs::Entry> writes;
 };
 // etcd 3.4.23 has the version (3, 4).
 struct ServerVersion {
@@ -87,7 +89,7 @@ Result<dcs::Committed> parse_txn(const json::Value& answer,
                                  std::string_view base,
                                  const dcs::Transaction& transaction);
 LeaseAnswer parse_lease(const json::Value& answer);
-Result<WatchMessage> parse_watch(std::string_view line);
+Result<WatchMessage> parse_watch(std::string_view line, std::string_view base = {});
 Result<ServerVersion> parse_version(std::string_view body);
 // The members that serve clients, from the answer of cluster/member/list, or from the page /members
 // that a member shows at its peer address. Entries that can't be understood are left out, so the

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 #include <variant>
+#include <vector>
 
 #include "ha/effect.hpp"
 #include "ha/facts.hpp"
@@ -13,8 +14,14 @@
 namespace spilo::ha {
 
 // Events that do not come from an effect.
-struct Woke {};             // the time Decision::wake_at has come
-struct StoreChanged {};     // Store::changed_since() has returned
+struct Woke {};  // the time Decision::wake_at has come
+// Store::changed_since() has returned.
+struct StoreChanged {
+  // If the only changes up to `index` are writes of member keys: their values, in order. Empty: any
+  // key may have changed.
+  std::vector<Member> members = {};
+  dcs::Index index = {};
+};
 struct PostgresChanged {};  // the postmaster or the WAL receiver has ended
 // A client of the REST interface needs an observation of PostgreSQL that begins now or later.
 struct ObservationAsked {};

@@ -46,8 +46,8 @@ void add(Update& u, WatchdogSet& event) {
 
 // ---- the session and the reads -----------------------------------------------------------------
 
-void add(Update& u, StoreChanged&) {
-  store::note_change(u);
+void add(Update& u, StoreChanged& event) {
+  if (!store::keep_positions(u, event)) store::note_change(u);
 }
 
 void add(Update& u, LeaseRenewed& event) {

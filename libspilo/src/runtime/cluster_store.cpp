@@ -32,20 +32,36 @@ ClusterStatus parse_optime(const dcs::Snapshot& snapshot) {
   return {};
 }
 
-void parse_members(const dcs::Snapshot& snapshot, ClusterView& out) {
+std::optional<Member> member_in(const dcs::Entry& entry) {
   const std::string_view prefix = keys::members;
-  for (const auto& entry : snapshot.under(prefix)) {
-    if (entry.key.size() == prefix.size()) continue;
-    auto member = codec::parse_member(NodeName(entry.key.substr(prefix.size())), entry.value);
-    member.session = entry.owner;
-    member.key_version = entry.version;
-    auto& list = member.left ? out.left : out.members;
-    list.push_back(std::move(member));
+  if (!entry.key.starts_with(prefix) || entry.key.size() == prefix.size()) return {};
+  auto member = codec::parse_member(NodeName(entry.key.substr(prefix.size())), entry.value);
+  member.session = entry.owner;
+  member.key_version = entry.version;
+  return member;
+}
+
+void parse_members(const dcs::Snapshot& snapshot, ClusterView& out) {
+  for (const auto& entry : snapshot.under(keys::members)) {
+    auto member = member_in(entry);
+    if (!member) continue;
+    auto& list = member->left ? out.left : out.members;
+    list.push_back(std::move(*member));
   }
   std::ranges::sort(out.members, {}, &Member::name);
 }
 
 }  // namespace
+
+std::vector<Member> parse_member_writes(const std::vector<dcs::Entry>& writes) {
+  std::vector<Member> members;
+  for (const auto& entry : writes) {
+    auto member = member_in(entry);
+    if (!member) return {};
+    members.push_back(std::move(*member));
+  }
+  return members;
+}
 
 ClusterView parse_cluster(const dcs::Snapshot& snapshot, TimePoint read_started) {
   ClusterView out;

@@ -70,5 +70,7 @@ class ClusterStore {
 
 // Parses all keys of a cluster. A pure function.
 ClusterView parse_cluster(const dcs::Snapshot& snapshot, TimePoint read_started);
+// Parses writes of member keys. Empty if any write is for another key.
+std::vector<Member> parse_member_writes(const std::vector<dcs::Entry>& writes);
 
 }  // namespace spilo

@@ -3,6 +3,7 @@
 
 #include <functional>
 #include <memory>
+#include <vector>
 
 #include "runtime/event_list.hpp"
 #include "spilo/ports/clock.hpp"
@@ -39,6 +40,9 @@ class Tap final : public dcs::Store {
   Async<void> end_session(TimePoint deadline) override { return store_->end_session(deadline); }
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override {
     return store_->changed_since(seen, deadline);
+  }
+  std::vector<dcs::Entry> reported_writes(dcs::Index seen, dcs::Index reported) override {
+    return store_->reported_writes(seen, reported);
   }
 
  private:

@@ -192,6 +192,8 @@ awaitable<void> StoreEffects::watch() {
     if (state.cancelled() != boost::asio::cancellation_type::none) co_return;
     Duration pause{};
     if (changed.has_value()) {
+      ha::StoreChanged event{parse_member_writes(ports.store.reported_writes(seen, *changed)),
+                             *changed};
       // The store asks for another read, but its index has not increased. Pause, or this could
       // become a busy loop.
       if (*changed <= seen) pause = 100ms;
@@ -199,7 +201,7 @@ awaitable<void> StoreEffects::watch() {
       // last one that we know. Then wait for changes after the new index.
       if (*changed < seen) watch_from_ = *changed;
       seen = std::max(*changed, watch_from_);
-      post(ha::StoreChanged{});
+      post(std::move(event));
     } else if (changed.error().is(errc::timed_out)) {
       seen = watch_from_;
     } else {

@@ -178,6 +178,11 @@ class Store {
   // errc::timed_out at the deadline. The caller then reads again. The call can return without a
   // change, but never misses one.
   virtual Async<Index> changed_since(Index seen, TimePoint deadline) = 0;
+
+  // Optional, for a store whose watch delivers values. Call it when changed_since(seen) has returned
+  // `reported`. Returns all writes between the two in their order, without a call to the server.
+  // Empty: a key was deleted, or the store does not know all changes. The caller must then read.
+  virtual std::vector<Entry> reported_writes(Index /*seen*/, Index /*reported*/) { return {}; }
 };
 
 }  // namespace spilo::dcs

@@ -87,6 +87,8 @@ bool has_just_released(const Situation& s);
 // Whether the lock has been free for longer than an election usually takes.
 bool election_is_overdue(const Situation& s);
 bool has_data(const Member& member);
+// Clears the fields that change with each write of a client.
+Member without_positions(Member member);
 // Another member that has reported data, or null.
 const Member* member_with_data(const Situation& s);
 // Whether the cluster is paused, or no node has led since a pause.

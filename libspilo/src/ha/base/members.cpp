@@ -128,6 +128,12 @@ bool election_is_overdue(const Situation& s) {
   return s.unlocked && s.now >= s.mem.unlocked_since + times::lasting_problem(s.t.loop_wait);
 }
 
+Member without_positions(Member member) {
+  member.xlog_location = member.receive_lsn = member.replay_lsn = member.outside_end = Lsn{};
+  member.replay_delay = {};
+  return member;
+}
+
 bool has_data(const Member& member) {
   return !member.role.empty() && member.role != "uninitialized";
 }

@@ -156,13 +156,6 @@ Member member_of(const Situation& s) {
   return me;
 }
 
-// Positions change with each write of a client, so they are no reason to write the key at once.
-Member without_positions(Member member) {
-  member.xlog_location = member.receive_lsn = member.replay_lsn = member.outside_end = Lsn{};
-  member.replay_delay = {};
-  return member;
-}
-
 // Returns the time until which small changes of the member key must wait. Each write wakes all
 // members, which would disturb them in the short time in which the lock changes hands.
 TimePoint calm_again(const Situation& s) {

@@ -113,6 +113,15 @@ void note_members(Update& u, const ClusterView& view, bool went_back) {
   for (const auto& member : view.members) known[member.name] = member;
 }
 
+// Whether `written` differs from the believed key of a replica only by its WAL positions. The
+// leader's key also reports its lease, which counts from the time of a read: see note_lease().
+bool has_only_advanced(const ClusterView& view, Member written) {
+  const auto* known = view.member(written.name);
+  if (known == nullptr || written.name == view.leader->holder) return false;
+  written.key_version.count = known->key_version.count;
+  return without_positions(std::move(written)) == without_positions(*known);
+}
+
 }  // namespace
 
 bool names_no_leader(const Update& u, const ClusterView& view) {
@@ -178,6 +187,21 @@ bool keep_read(Update& u, ClusterView view) {
   owned(u.memory).newest_grant = std::max(u.mem.newest_grant, view.term.number);
   owned(u.facts).cluster = std::move(view);
   return switched;
+}
+
+bool keep_positions(Update& u, const StoreChanged& event) {
+  const auto& view = u.f.cluster;
+  if (event.members.empty() || !view || !view->leader || u.restored()) return false;
+  // An open read can return older positions, and the last read can have shown newer ones.
+  if (u.f.in_flight.contains(InFlight::read_cluster) || event.index <= view->index) return false;
+  const auto advanced = [&](const Member& one) { return has_only_advanced(*view, one); };
+  if (!std::ranges::all_of(event.members, advanced)) return false;
+  auto& facts = owned(u.facts);
+  for (const auto& member : event.members) {
+    *std::ranges::find(facts.cluster->members, member.name, &Member::name) = member;
+    facts.known_members[member.name] = member;
+  }
+  return true;
 }
 
 }  // namespace spilo::ha::store

@@ -2,7 +2,8 @@
 //
 // Invariant: once this node has seen a sign that the store went back, `restored_at` is set until a
 // node is granted the lock in that store. `Facts::cluster` is the believed view: the last read, our
-// grants and releases since, and what a restored or emptied store has lost.
+// grants and releases since, the replicas' later positions, and what a restored or emptied store
+// has lost.
 #pragma once
 
 #include "base/base.hpp"
@@ -29,6 +30,9 @@ void complete_read(Update& u, ClusterView& view, bool went_back);
 // Step 3 of a read: makes it the believed view. Returns true if that has switched synchronous mode
 // on in a configuration that is not from the store.
 bool keep_read(Update& u, ClusterView view);
+// If replicas have only published new WAL positions, adds these to the believed view and returns
+// true. No read is needed then: otherwise each node would read after each write of each node.
+bool keep_positions(Update& u, const StoreChanged& event);
 
 // ---- calls.cpp
 // The store has given a definite answer.

@@ -115,6 +115,7 @@ FencePlan draw_fence_plan(std::uint64_t seed,
   FencePlan plan;
   auto& cluster = plan.cluster;
   cluster.seed = seed;
+  cluster.watch_has_values = seed % 2 == 1 && plant == "none";
   cluster.checks_leases = false;
   cluster.nodes = rng.chance(800) ? 3 : rng.pick<std::size_t>({2, 2, 2, 2, 4, 4, 5, 5, 6, 7});
   cluster.timing = {.ttl = seconds(3), .loop_wait = seconds(1), .retry_timeout = seconds(1)};

@@ -331,6 +331,7 @@ SwarmPlan draw_plan(std::uint64_t seed, std::optional<std::size_t> nodes, Plant 
     cluster.timing = {.ttl = seconds(20), .loop_wait = seconds(10), .retry_timeout = seconds(4)};
   if (planted.check != nullptr) cluster.plant.*planted.check = true;
   cluster.no_guard = plant == Plant::no_guard;
+  cluster.watch_has_values = seed % 2 == 1 && plant == Plant::none;
   return plan;
 }
 

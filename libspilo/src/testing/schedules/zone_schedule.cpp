@@ -234,6 +234,7 @@ ZonePlan draw_zone_plan(std::uint64_t seed, std::optional<std::size_t> nodes, bo
   ZonePlan plan;
   auto& cluster = plan.cluster;
   cluster.seed = seed;
+  cluster.watch_has_values = seed % 2 == 1 && !planted;
   cluster.nodes = nodes.value_or(rng.pick<std::size_t>({3, 4, 4, 5, 5, 5, 6, 7}));
   const auto zones = rng.pick<std::size_t>({2, 3, 3, 3, 4});
   for (std::size_t host = 0; host < cluster.nodes; ++host)

@@ -12,6 +12,7 @@ namespace {
 constexpr Duration watch_retry = std::chrono::milliseconds(200);
 constexpr Duration watch_patience = std::chrono::seconds(5);
 constexpr std::size_t past_states_max = 16;
+constexpr std::size_t kept_writes_max = 200;
 }  // namespace
 
 SimDcs::SimDcs(SimWorld& world, Options options)
@@ -51,7 +52,9 @@ void SimDcs::forget_everything() {
   for (auto& [scope, space] : spaces_) {
     space.tree.clear();
     space.past.clear();
+    space.writes.clear();
   }
+  ++losses_;
 }
 
 void SimDcs::wipe(bool forget_revision) {
@@ -184,8 +187,11 @@ dcs::Snapshot SimDcs::stale_snapshot(const Space& space, NodeId node) {
   return choices.empty() ? snapshot_of(space) : *rng_.pick(choices);
 }
 
-void SimDcs::changed(const std::string& scope) {
+void SimDcs::changed(const std::string& scope, std::vector<dcs::Entry> writes) {
   auto& space = this->space(scope);
+  if (writes.empty() || space.writes.size() > kept_writes_max) space.writes.clear();
+  if (space.writes.empty()) space.writes_after = space.changed;
+  std::ranges::move(writes, std::back_inserter(space.writes));
   space.changed = ++revision_;
   std::vector<std::size_t> due;
   for (const auto& [id, watch] : watches_)
@@ -325,21 +331,23 @@ Result<dcs::Committed> SimDcs::serve_commit(const std::string& scope,
   remember(space);
   std::vector<std::pair<std::string, dcs::Version>> written;
   const auto revision = revision_ + 1;
-  bool any = false;
+  std::vector<dcs::Entry> writes;
+  bool erased = false;
   for (const auto& change : transaction.changes()) {
     if (!change.value) {
-      any = space.tree.erase(change.key) > 0 || any;
+      erased = space.tree.erase(change.key) > 0 || erased;
       continue;
     }
-    any = true;
     auto& item = space.tree[change.key];
     item.value = *change.value;
     if (item.version.era == 0) item.version.era = revision;
     item.version.count = revision;
     item.owner = change.binding == dcs::Binding::session ? session : SessionId();
     written.emplace_back(change.key, item.version);
+    writes.emplace_back(change.key, item.value, item.version, item.owner);
   }
-  if (any) changed(scope);
+  if (erased) writes.clear();
+  if (erased || !writes.empty()) changed(scope, std::move(writes));
   return dcs::Committed(std::move(written));
 }
 
@@ -544,6 +552,19 @@ Async<dcs::Index> SimStore::changed_since(dcs::Index seen, TimePoint deadline) {
   server_.watches_.erase(id);
   if (how != Waited::answered) co_return failed(how, false, "changed_since");
   co_return answer->take();
+}
+
+std::vector<dcs::Entry> SimStore::reported_writes(dcs::Index seen, dcs::Index reported) {
+  const auto& space = server_.space(scope_.str());
+  // A real client has to open another watch after a loss.
+  const bool same_watch = std::exchange(losses_, server_.losses_) == server_.losses_;
+  if (!server_.options_.watch_has_values || !same_watch || seen.value < space.writes_after)
+    return {};
+  std::vector<dcs::Entry> writes;
+  std::ranges::copy_if(space.writes, std::back_inserter(writes), [&](const dcs::Entry& one) {
+    return one.version.count > seen.value && one.version.count <= reported.value;
+  });
+  return writes;
 }
 
 }  // namespace spilo::testing

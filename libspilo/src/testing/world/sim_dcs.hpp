@@ -66,6 +66,7 @@ class SimDcs {
     // A lease may last longer than its session by this part of the ttl, because both clocks drift.
     // Only a longer lease is reported as a violation.
     int drift_allowance_ppm = 0;
+    bool watch_has_values = false;  // as on etcd: see Store::reported_writes()
   };
 
   SimDcs(SimWorld& world, Options options);
@@ -131,6 +132,9 @@ class SimDcs {
     // Earlier states of the scope, each with the time at which it was replaced. Stale reads return
     // one of them.
     std::deque<std::pair<TimePoint, dcs::Snapshot>> past;
+    // All changes after the revision `writes_after`. Empty after a deletion.
+    std::vector<dcs::Entry> writes;
+    std::uint64_t writes_after = 0;
   };
   struct Session {
     NodeId node{};
@@ -156,7 +160,8 @@ class SimDcs {
   dcs::Snapshot snapshot_of(const Space& space) const;
   dcs::Snapshot stale_snapshot(const Space& space, NodeId node);
   void remember(Space& space);
-  void changed(const std::string& scope);
+  // `writes`: the whole change, if it deletes no key.
+  void changed(const std::string& scope, std::vector<dcs::Entry> writes = {});
   void notify(std::size_t watch_id);
   void refuse_watch(const Watch& watch);
   void reset_watches();
@@ -180,6 +185,7 @@ class SimDcs {
   Down down_ = Down::no;
   Duration linger_{};
   std::uint64_t revision_ = 1;
+  std::uint64_t losses_ = 0;  // how often the store was emptied, replaced or restored
   std::uint64_t next_session_ = 1;
   std::map<std::string, Space> spaces_;
   std::map<SessionId, Session> sessions_;
@@ -205,6 +211,7 @@ class SimStore final : public dcs::Store {
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override;
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
+  std::vector<dcs::Entry> reported_writes(dcs::Index seen, dcs::Index reported) override;
 
   const SessionId& session() const noexcept { return session_; }
 
@@ -215,7 +222,8 @@ class SimStore final : public dcs::Store {
   NodeId node_;
   Scope scope_;
   SessionId session_;
-  bool is_ending_ = false;  // end_session() got no answer, and may still take effect
+  bool is_ending_ = false;    // end_session() got no answer, and may still take effect
+  std::uint64_t losses_ = 0;  // SimDcs::losses_ at the last report of the watch
 };
 
 }  // namespace spilo::testing

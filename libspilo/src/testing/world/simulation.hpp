@@ -63,6 +63,7 @@ class Simulation {
     // By node: whether its agent sets the replication defaults. With any entry, the first
     // configuration has no primary_start_timeout. See also update_agent().
     std::vector<bool> sets_defaults = {};
+    bool watch_has_values = false;  // as SimDcs::Options::watch_has_values
   };
 
   explicit Simulation(Options options);
