@@ -1,5 +1,6 @@
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_test.cpp)
 spilo_test(sim_tests BY_FILE SOURCES ${sources} LIBS spilo_testing LABELS sim sanitized TIMEOUT 600 COST 40)
+target_compile_definitions(sim_tests PRIVATE SPILO_TRANSCRIPTS="${CMAKE_CURRENT_SOURCE_DIR}/transcripts")
 # Every run has these tests without a sanitizer. With one, each of them takes minutes.
 if(SPILO_SANITIZE)
   foreach(part cluster_election cluster_guard cluster_outage cluster_snapshot cluster_timeline swarm)

@@ -522,6 +522,7 @@ void Simulation::after_step(std::size_t host,
                             std::string_view event,
                             const ha::Decision& decision) {
   ++steps_;
+  if (on_decision) on_decision(host, decision);
   pause_.after_step(node(host), machine, decision);
   if (options_.checks_leases) {
     lease_.after_step(node(host), machine, guard(host));

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -116,6 +117,9 @@ class Simulation {
   // An agent that has ended for any reason is started again after this time. Zero: it stays down.
   Duration restart_after = std::chrono::seconds(1);
   std::optional<int> exit_status(std::size_t host) const { return hosts_.at(host)->exit_status; }
+
+  // Is called after each decision of an agent.
+  std::function<void(std::size_t host, const ha::Decision&)> on_decision;
 
   // The status board of the agent on this host. The agent must run.
   const StatusBoard& board(std::size_t host) const;
