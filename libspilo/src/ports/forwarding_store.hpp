@@ -3,6 +3,7 @@
 
 #include <memory>
 #include <utility>
+#include <vector>
 
 #include "spilo/ports/dcs.hpp"
 
@@ -22,6 +23,9 @@ class ForwardingStore : public Store {
   Async<void> end_session(TimePoint deadline) override { return store_->end_session(deadline); }
   Async<Index> changed_since(Index seen, TimePoint deadline) override {
     return store_->changed_since(seen, deadline);
+  }
+  std::vector<Entry> reported_writes(Index seen, Index reported) override {
+    return store_->reported_writes(seen, reported);
   }
 
  protected:

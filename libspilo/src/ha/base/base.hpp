@@ -87,6 +87,8 @@ bool has_just_released(const Situation& s);
 // Whether the lock has been free for longer than an election usually takes.
 bool election_is_overdue(const Situation& s);
 bool has_data(const Member& member);
+// Clears the fields that change with each write of a client.
+Member without_positions(Member member);
 // Another member that has reported data, or null.
 const Member* member_with_data(const Situation& s);
 // Whether the cluster is paused, or no node has led since a pause.
@@ -98,7 +100,7 @@ bool has_resumed(const ClusterView& cluster, const NodeName& member);
 bool told_its_data(const PeerStatus& peer);
 // Returns the last leader of this cluster. Empty: the store names none, and this node has seen
 // none.
-const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory) noexcept;
+const NodeName& last_leader(const ClusterView& cluster, const WritersMemory& memory) noexcept;
 bool runs_as_primary(const PeerStatus& peer) noexcept;
 
 // ---- tasks.cpp

@@ -2,12 +2,15 @@
 //
 // Invariant: once this node has seen a sign that the store went back, `restored_at` is set until a
 // node is granted the lock in that store. `Facts::cluster` is the believed view: the last read, our
-// grants and releases since, and what a restored or emptied store has lost.
+// grants and releases since, the replicas' later positions, and what a restored or emptied store
+// has lost.
 #pragma once
 
 #include "base/base.hpp"
 
 namespace spilo::ha::store {
+
+inline constexpr Owner<StoreFacts, StoreMemory> owned;
 
 // What a read shows when it is compared with the previous one.
 struct Comparison {
@@ -27,6 +30,9 @@ void complete_read(Update& u, ClusterView& view, bool went_back);
 // Step 3 of a read: makes it the believed view. Returns true if that has switched synchronous mode
 // on in a configuration that is not from the store.
 bool keep_read(Update& u, ClusterView view);
+// If replicas have only published new WAL positions, adds these to the believed view and returns
+// true. No read is needed then: otherwise each node would read after each write of each node.
+bool keep_positions(Update& u, const StoreChanged& event);
 
 // ---- calls.cpp
 // The store has given a definite answer.
@@ -83,7 +89,7 @@ bool must_hear_all(const Situation& s);
 // the store was emptied.
 bool store_is_blank(const Situation& s);
 // This server has the history of the present leader, whatever the store has forgotten.
-void note_shared_history(Memory& memory);
+void note_shared_history(Writable<Memory> memory);
 // Finds out whether the store was restored from a backup while no agent ran here. An earlier run of
 // this agent has noted in the data directory which grant and which versions it read last. A store
 // that has lost everything can also begin again with low numbers, but then `losses` has an entry

@@ -174,7 +174,8 @@ Simulation::Simulation(Options options)
       dcs_(world_,
            SimDcs::Options{.session_ttl_is_fixed = options_.store_ttl_is_fixed,
                            .clock_drift_ppm = options_.store_drift_ppm,
-                           .drift_allowance_ppm = options_.checks_leases ? 5000 : any_drift}),
+                           .drift_allowance_ppm = options_.checks_leases ? 5000 : any_drift,
+                           .watch_has_values = options_.watch_has_values}),
       truth_{world_, dcs_, Scope(scope_name), TimePoint{}},
       split_brain_(truth_),
       token_(truth_),
@@ -521,6 +522,7 @@ void Simulation::after_step(std::size_t host,
                             std::string_view event,
                             const ha::Decision& decision) {
   ++steps_;
+  if (on_decision) on_decision(host, decision);
   pause_.after_step(node(host), machine, decision);
   if (options_.checks_leases) {
     lease_.after_step(node(host), machine, guard(host));

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -63,6 +64,7 @@ class Simulation {
     // By node: whether its agent sets the replication defaults. With any entry, the first
     // configuration has no primary_start_timeout. See also update_agent().
     std::vector<bool> sets_defaults = {};
+    bool watch_has_values = false;  // as SimDcs::Options::watch_has_values
   };
 
   explicit Simulation(Options options);
@@ -115,6 +117,9 @@ class Simulation {
   // An agent that has ended for any reason is started again after this time. Zero: it stays down.
   Duration restart_after = std::chrono::seconds(1);
   std::optional<int> exit_status(std::size_t host) const { return hosts_.at(host)->exit_status; }
+
+  // Is called after each decision of an agent.
+  std::function<void(std::size_t host, const ha::Decision&)> on_decision;
 
   // The status board of the agent on this host. The agent must run.
   const StatusBoard& board(std::size_t host) const;
