@@ -84,6 +84,8 @@ std::string WalPrefetch::peek(const std::string& name) {
   const auto deadline = std::chrono::steady_clock::now() + WalLimits().prefetch;
   for (advance(); running_.contains(name) && std::chrono::steady_clock::now() < deadline; advance())
     ::poll(nullptr, 0, 2);
+  // The caller now downloads the segment itself, and must not wait for this download again.
+  ::unlink((path_of(name) + RecoveryFiles::unfinished).c_str());
   return spilo::pg::exists(path_of(name)) ? path_of(name) : "";
 }
 

@@ -231,6 +231,7 @@ class StrictRequest {
       ::poll(nullptr, 0, 2);
 
     std::error_code failure;
+    fs::remove(file + RecoveryFiles::unfinished, failure);  // a late download would never be taken
     fs::rename(file, request_.target, failure);
     if (failure != std::errc::cross_device_link) return !failure;
     const bool copied =
