@@ -45,7 +45,7 @@ std::vector<LogicalSlot> permanent_logical(const Situation& s) {
   return out;
 }
 
-bool keeps_copies(const Situation& s) {
+bool keeps_own_copies(const Situation& s) {
   // A node with the lock needs copies of the logical slots, because it is about to be the primary.
   const auto& tags = s.id.tags;
   if (s.lock_mine || keeps_copies(s, s.id.node, tags)) return true;
@@ -161,7 +161,7 @@ bool plan_copy(const Situation& s, LogicalSlot slot, SlotPlan& next) {
 bool plan_logical_slots(const Situation& s, SlotPlan& next) {
   const bool primary = s.node->accepts_writes();
   bool behind = false;
-  if (primary || keeps_copies(s))
+  if (primary || keeps_own_copies(s))
     for (const auto& slot : permanent_logical(s))
       if (primary ? plan_original(s, slot, next) : plan_copy(s, slot, next)) behind = true;
   for (const auto& slot : s.node->logical_slots)
@@ -262,7 +262,7 @@ std::map<std::string, TimelineId> lost_slots(const Situation& s) {
 
 std::vector<std::string> slots_to_copy(const Situation& s) {
   std::vector<std::string> out;
-  if (!keeps_copies(s)) return out;
+  if (!keeps_own_copies(s)) return out;
   const auto& status = s.cluster->status;
   for (const auto& slot : permanent_logical(s)) {
     const auto* copy = present(s, slot);
