@@ -80,6 +80,15 @@ TEST_CASE_FIXTURE(EventStory, "events: the list is bounded, and keeps the newest
   CHECK(lines().find("slots: (none) -> (2000 entries)") != std::string::npos);
 }
 
+TEST_CASE_FIXTURE(EventStory, "events: a section that becomes large loses no setting") {
+  auto slots = json::Value::object();
+  for (int i = 0; i < 150; ++i) slots.set(fmt::format("slot_{}", i), i);
+  list.catch_up(json::Value::object().set("slots", slots), "n1", WallTime());
+  list.catch_up(json::Value::object().set("slots", slots.set("last", 0)), "n1", WallTime());
+  CHECK(lines().ends_with("setting slots: (150 entries) -> (151 entries); unknown user\n"));
+  CHECK(lines().find("slots.slot_0: 0 -> (none)") == std::string::npos);
+}
+
 TEST_CASE("events: a damaged key is an empty list") {
   for (const char* text : {"", "[1]", R"({"events":7,"settings":[]})"})
     CHECK(events::List::parse(text).by_time().empty());

@@ -90,7 +90,21 @@ Settings settings_in(const json::Value& config) {
   return config.is_object() ? flattened("", config, public_config(config)) : Settings();
 }
 
-std::vector<Entry> changes_between(const Settings& before, const Settings& after, Entry author) {
+// Replaces the members of each section that `other` has as one value, as it has a large section.
+void fold_like(const Settings& other, Settings& settings) {
+  for (const auto& [name, value] : other) {
+    const auto first = settings.lower_bound(name + "."), last = settings.lower_bound(name + "/");
+    const bool is_flat = other.lower_bound(name + ".") == other.lower_bound(name + "/");
+    if (first == last || !is_flat || value == "{}" || settings.contains(name)) continue;
+    const auto count = std::distance(first, last);
+    settings.erase(first, last);
+    settings[name] = fmt::format("({} entries)", count);
+  }
+}
+
+std::vector<Entry> changes_between(Settings before, Settings after, Entry author) {
+  fold_like(after, before);
+  fold_like(before, after);
   std::set<std::string> names;
   for (const auto* settings : {&before, &after})
     for (const auto& [name, value] : *settings) names.insert(name);
