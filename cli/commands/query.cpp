@@ -89,7 +89,7 @@ Format format_of(const VerbOptions& options) {
 
 // Replaces the advice in the error of a refused login. The original advice is for spilod, whose
 // accounts are in the configuration file. Users of spiloctl give the account with options.
-std::string why(const Error& refused) {
+std::string cause_of(const Error& refused) {
   auto text = refused.detail();
   if (const auto cure = pg::refused_login_cure(text); !cure.empty() && text.ends_with(cure))
     text.resize(text.size() - cure.size());
@@ -122,7 +122,7 @@ Asked ask(App& app,
     auto opened = app.wait(
         pg::Connection::open(app.clock(), params_of(member, options, password), app.in(5s)));
     if (opened.has_error()) {
-      reasons += fmt::format("{}{}", reasons.empty() ? ": " : "; ", why(opened.error()));
+      reasons += fmt::format("{}{}", reasons.empty() ? ": " : "; ", cause_of(opened.error()));
       continue;
     }
     const auto connection = std::move(*opened);
