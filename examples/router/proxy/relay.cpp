@@ -186,9 +186,10 @@ bool Relay::flush() {
   const int before = ended();
 
   const auto room = is<Relaying>() ? buffer_size : room_for_notifications;
+  // A later write could empty a buffer that has stopped the reads, and no event would resume them.
   client.send();
   if (upstream != nullptr) upstream->flush(client.out.size() < room);
-  client.flush(client.in.size() < buffer_size &&
+  client.await(client.in.size() < buffer_size &&
                (upstream == nullptr || upstream->out.size() < buffer_size));
   return ended() == before;
 }

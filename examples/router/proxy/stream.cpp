@@ -164,6 +164,10 @@ void Stream::send() {
 
 void Stream::flush(bool reads) {
   send();
+  await(reads);
+}
+
+void Stream::await(bool reads) {
   trim(in);
   trim(out);
   if (ended) return;

@@ -57,6 +57,8 @@ class Stream final : Watcher {
   // Sends, and waits for the socket. Call it at the end of each advance(). Without `reads`, the peer
   // has to wait.
   void flush(bool reads = true);
+  // The second half of flush(), for an owner whose `reads` depends on what is left in `out`.
+  void await(bool reads);
 
   SSL* tls() const { return tls_.get(); }
   bool in_handshake() const { return tls_ && SSL_is_init_finished(tls_.get()) == 0; }
