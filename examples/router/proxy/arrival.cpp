@@ -182,7 +182,7 @@ void Arrival::become_session() {
 
   finished = true;
   auto relay = std::make_unique<Relay>(
-      hub_, std::move(client_), std::move(dial_->backend), std::move(dial_->login->reported));
+      hub_, key, std::move(client_), std::move(dial_->backend), std::move(dial_->login->reported));
   hub_.relays.emplace(key, std::move(relay)).first->second->advance();
   hub_.review_by(clock_now() + Duration(100));
 }

@@ -3,6 +3,7 @@
 
 #include <list>
 #include <tuple>
+#include <unordered_set>
 
 #include "proxy/plan.hpp"
 #include "proxy/state.hpp"
@@ -56,7 +57,7 @@ struct Run {
 };
 
 struct Hub {
-  // Makes the proxy call advance() of all tasks, at this time at the latest.
+  // Makes the proxy call advance() of all tasks but the resting sessions, at about this time.
   void review_by(Time time) { next_review = std::min(next_review, time); }
   // The delay lets one review serve many events.
   void review_soon() { review_by(clock_now() + Duration(1)); }
@@ -96,10 +97,17 @@ struct Hub {
     Time last{};
   } stall_ends;
   Seats restores;
-  bool request_awaits_restore = false;
+  // The sessions that wait for one of these seats. Those with a request come first.
+  using Ticket = std::pair<bool, long>;
+  std::map<Ticket, Relay*> restore_queue;
+  long tickets = 0;
   std::map<Endpoint, Room> rooms;
   std::map<std::string, std::weak_ptr<Run>> runs;  // by SessionState::server_run()
   std::list<Relay*> awake;  // the sessions with a server, by the time of their last answer
+  // A resting session needs no review until the routes change, or a hold or a survey begins.
+  std::list<Relay*> restless, resting;
+  std::map<std::pair<Service, std::optional<Endpoint>>, Seats> rests;  // no server: they sleep
+  std::unordered_set<Relay*> senders;  // their clients may not have acknowledged all bytes
 
   std::map<std::string, std::unique_ptr<Relay>> relays;  // by the client's cancel key
   std::list<std::unique_ptr<Task>> others;

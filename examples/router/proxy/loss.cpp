@@ -68,6 +68,7 @@ void Relay::leave_server(Absence::Cause cause) {
   absence_ = std::make_unique<Absence>(Absence{.cause = cause, .began = clock_now()});
   hub_.awake.erase(std::exchange(awake_, hub_.awake.end()));
   listed_.clear();
+  stir();
   if (cause != Absence::Cause::stop || is<Syncing>()) stage_ = Parked{0};
   hub_.review_soon();
 }

@@ -22,7 +22,6 @@ constexpr Duration between_restores{20};
 constexpr Duration longest_between_tries = std::chrono::seconds(16);
 constexpr std::size_t longest_parameter = 4 << 20;
 constexpr int most_completions = 8;
-constexpr int most_restores = 8;
 
 }  // namespace
 
@@ -87,9 +86,8 @@ void Relay::stay_parked(Parked& parked) {
 
   if (sleeps()) return;
   if (goes_first() && !hub_.plan.route(service()).paused()) throw Obstacle(Reason::overtaken);
-  if (!may_restore() || hub_.restores.taken() >= most_restores) return;
-  if (hub_.request_awaits_restore && !has_request()) return;
-  stage_ = std::make_unique<Restoring>(hub_.restores.take(), *this);
+  if (may_restore() && has_turn())
+    stage_ = std::make_unique<Restoring>(hub_.restores.take(), *this);
 }
 
 bool Relay::may_restore() const {
@@ -97,9 +95,25 @@ bool Relay::may_restore() const {
   return goes_first() ? paused && hub_.plan.resuming != 0 : !paused;
 }
 
-bool Relay::has_request_and_awaits_restore() const {
-  return is<Parked>() && has_request() && !obstacle() &&
-         (!backend_.stream || order_ == Order::leave) && may_restore();
+bool Relay::has_turn() {
+  if (std::exchange(is_called_, false)) return true;
+  if (ticket_ && ticket_->first == !has_request()) return false;
+  leave_queue();
+  ticket_ = {!has_request(), ++hub_.tickets};
+  hub_.restore_queue[*ticket_] = this;
+  return false;
+}
+
+void Relay::leave_queue() {
+  if (ticket_) hub_.restore_queue.erase(*ticket_);
+  ticket_.reset();
+}
+
+void Relay::take_turn() {
+  leave_queue();
+  is_called_ = true;
+  advance();
+  is_called_ = false;
 }
 
 void Relay::restore(Restoring& restoring) {

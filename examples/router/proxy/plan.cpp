@@ -1,5 +1,7 @@
 #include "proxy/plan.hpp"
 
+#include <algorithm>
+
 namespace router::proxy {
 
 const Upstream& Plan::server(const Endpoint& endpoint) const {
@@ -19,6 +21,12 @@ Order Plan::order_for(Service service, const Endpoint& endpoint) const {
   if (wanted.paused() && server(endpoint).hold != 0) return Order::drain;
   if (wanted.paused()) return Order::wait;
   return reads(service) && server(endpoint).alive ? Order::leave : Order::abandon;
+}
+
+bool Plan::is_calm() const {
+  return !closing && std::ranges::all_of(servers, [](const auto& entry) {
+    return entry.second.hold == 0 && entry.second.survey == 0;
+  });
 }
 
 }  // namespace router::proxy

@@ -94,6 +94,8 @@ struct Plan {
   // None if the role is refused. Empty if only the server can check the password.
   std::optional<std::string> secret_of(const std::string& role) const;
   Order order_for(Service service, const Endpoint& endpoint) const;
+  // True if a session that is on the right server has nothing to do or to report.
+  bool is_calm() const;
   bool operator==(const Plan&) const = default;
 };
 

@@ -20,6 +20,10 @@ namespace {
 // Beyond max_clients, there is room for cancel requests and for clients that must hear the refusal.
 constexpr std::size_t spare_arrivals = 100;
 constexpr std::size_t most_named_sessions = 100;
+constexpr int most_restores = 8;
+// In a hold, each session asks for reviews. They get a fifth of the thread's time.
+constexpr int pause_per_review = 4;
+constexpr Duration longest_pause{20};
 constexpr Duration between_client_checks = std::chrono::seconds(5);
 // New logins and other routers wait no longer for the next session that gets a server.
 constexpr Duration longest_between_restores = std::chrono::seconds(3);
@@ -60,8 +64,10 @@ class Proxy::Loop {
   void run() {
     ::prctl(PR_SET_NAME, "spilo-proxy");
     while (!stopped_) {
-      hub_.poller.wait(hub_.next_review);
-      if (clock_now() >= hub_.next_review) review();
+      hub_.poller.wait(std::max(hub_.next_review, earliest_review_));
+      if (clock_now() >= std::max(hub_.next_review, earliest_review_)) review();
+      while (hub_.restores.taken() < most_restores && !hub_.restore_queue.empty())
+        hub_.restore_queue.begin()->second->take_turn();
     }
     for (const auto& [key, relay] : hub_.relays) relay->close(Reason::router_stop);
   }
@@ -84,7 +90,9 @@ class Proxy::Loop {
     const auto before = std::exchange(hub_.plan, shared.plan);
     lock.unlock();
 
-    for (const auto& [key, relay] : hub_.relays)
+    if (hub_.plan.routes != before.routes || !hub_.plan.is_calm())
+      while (!hub_.resting.empty()) hub_.resting.front()->stir();
+    for (auto* relay : hub_.restless)
       if (before.route(relay->service()).paused() && !relay->sleeps() &&
           hub_.plan.route(relay->service()).phase == Phase::failing)
         relay->close(Reason::timeout);
@@ -102,42 +110,51 @@ class Proxy::Loop {
   }
 
   void review() {
-    hub_.next_review = clock_now() + std::chrono::seconds(1);
+    const auto began = clock_now();
+    hub_.next_review = began + std::chrono::seconds(1);
     callbacks_.on_life();
     take_plan();
     tend_doors();
     check_clients();
 
     std::erase_if(hub_.others, [](const auto& task) { return task->finished; });
-    hub_.request_awaits_restore = has_request_awaiting_restore();
-    for (const auto& [key, relay] : hub_.relays)
+    for (auto* relay : hub_.restless)
       if (!relay->sleeps() || hub_.plan.closing) relay->advance();
-    if (hub_.request_awaits_restore && !has_request_awaiting_restore()) hub_.review_soon();
     for (const auto& arrival : arrivals_) arrival->advance();
     for (const auto& task : hub_.others) task->advance();
 
     std::erase_if(arrivals_, [](const auto& arrival) { return arrival->finished; });
-    std::erase_if(hub_.relays, [](const auto& entry) { return entry.second->finished; });
+    thin_out_restless();
     std::erase_if(hub_.pools, [](const auto& entry) { return entry.second.taken() == 0; });
+    std::erase_if(hub_.rests, [](const auto& entry) { return entry.second.taken() == 0; });
     publish();
+
+    const auto now = clock_now();
+    earliest_review_ =
+        now + std::min<Time::duration>(pause_per_review * (now - began), longest_pause);
+  }
+
+  void thin_out_restless() {
+    const bool is_calm = hub_.plan.is_calm();
+    for (auto next = hub_.restless.begin(); next != hub_.restless.end();) {
+      auto* relay = *next++;
+      if (relay->finished)
+        hub_.relays.erase(hub_.relays.find(relay->key()));
+      else if (is_calm)
+        relay->rest();
+    }
   }
 
   void check_clients() {
     if (clock_now() < next_client_check_) return;
     next_client_check_ = clock_now() + between_client_checks;
-    for (const auto& [key, relay] : hub_.relays) relay->check_client();
-  }
-
-  bool has_request_awaiting_restore() const {
-    return std::ranges::any_of(hub_.relays, [](const auto& entry) {
-      return !entry.second->finished && entry.second->has_request_and_awaits_restore();
-    });
+    for (auto* relay : std::vector(hub_.senders.begin(), hub_.senders.end())) relay->check_client();
   }
 
   bool restores(const Progress& progress) {
     const auto& plan = hub_.plan;
-    const auto count = std::ranges::count_if(hub_.relays, [&](const auto& entry) {
-      return entry.second->is_on_its_way() && plan.leads_to_primary(entry.second->service());
+    const auto count = std::ranges::count_if(hub_.restless, [&](const Relay* relay) {
+      return relay->is_on_its_way() && plan.leads_to_primary(relay->service());
     });
     const bool has_turn = !plan.routes.write.paused() || progress.resumed != plan.resuming;
     if (std::exchange(without_server_, count) != count || !has_turn) last_restore_ = clock_now();
@@ -154,7 +171,14 @@ class Proxy::Loop {
       if (server.survey != 0) progress.surveys[endpoint].number = server.survey;
     }
     auto counts = hub_.counts;
-    for (const auto& [key, relay] : hub_.relays) relay->report(progress, counts);
+    for (const auto* relay : hub_.restless) relay->report(progress, counts);
+    for (const auto& [kind, sessions] : hub_.rests) {
+      const auto& [service, server] = kind;
+      auto& port = counts.ports[service];
+      port.active += sessions.taken();
+      (server ? port.servers : port.sleeping) += sessions.taken();
+      if (server) progress.used.insert(*server);
+    }
     for (const auto& arrival : arrivals_) ++counts.ports[arrival->service()].waiting;
     trials_.amend(progress);
     progress.restores = restores(progress);
@@ -244,13 +268,13 @@ class Proxy::Loop {
   Callback on_alarm_{[this] {
     eventfd_t count = 0;
     ::eventfd_read(alarm.get(), &count);
-    hub_.review_by(Time());
+    hub_.review_by(earliest_review_ = Time());
   }};
   Callback on_mail_{[this] { read_mail(); }};
   std::list<Callback> doors_;  // for each listener
   Complaint about_doors_;
   bool stopped_ = false;
-  Time next_client_check_{};
+  Time earliest_review_{}, next_client_check_{};
   std::ptrdiff_t without_server_ = 0;
   Time last_restore_{};
   Hub hub_;

@@ -10,8 +10,9 @@ constexpr std::size_t room_for_notifications = 4 << 20;
 
 }  // namespace
 
-Relay::Relay(Hub& hub, Client client, Backend backend, Parameters reported)
+Relay::Relay(Hub& hub, std::string key, Client client, Backend backend, Parameters reported)
     : hub_(hub),
+      key_(std::move(key)),
       client_(std::move(client)),
       backend_(std::move(backend)),
       conversation_(std::move(reported)) {
@@ -19,10 +20,41 @@ Relay::Relay(Hub& hub, Client client, Backend backend, Parameters reported)
   client_.stream->reset_if_killed();
   awake_ = hub_.awake.end();
   join_server();
+  place_ = hub_.restless.insert(hub_.restless.end(), this);
 }
 
 Relay::~Relay() {
   if (awake_ != hub_.awake.end()) hub_.awake.erase(awake_);
+  (rest_ == Rest::none ? hub_.restless : hub_.resting).erase(place_);
+  hub_.senders.erase(this);
+  leave_queue();
+}
+
+Relay::Rest Relay::possible_rest() const {
+  if (finished) return Rest::none;
+  if (is<Relaying>() && order_ == Order::go) return Rest::with_server;
+  return is<Parked>() && sleeps() ? Rest::asleep : Rest::none;
+}
+
+void Relay::rest() {
+  if (rest_ != Rest::none || (rest_ = possible_rest()) == Rest::none) return;
+  hub_.resting.splice(hub_.resting.end(), hub_.restless, place_);
+  const auto server = rest_ == Rest::asleep ? std::nullopt : std::optional(backend_.endpoint);
+  rest_count_.emplace(hub_.rests[{service(), server}].take());
+}
+
+void Relay::stir() {
+  if (std::exchange(rest_, Rest::none) == Rest::none) return;
+  hub_.restless.splice(hub_.restless.end(), hub_.resting, place_);
+  rest_count_.reset();
+}
+
+void Relay::check_client() {
+  has_sent_ = !finished && client_.stream->awaits_acknowledgement();
+  if (!has_sent_) hub_.senders.erase(this);
+  if (!has_sent_) return;
+  client_.stream->end_if_peer_is_gone();
+  if (client_.stream->ended) advance();
 }
 
 void Relay::join_server() {
@@ -52,6 +84,7 @@ void Relay::advance() try {
     if (stage != stage_.index()) hub_.review_soon();
     again = !finished && (!flush() || stage != stage_.index());
   }
+  if (rest_ != possible_rest()) stir();
 } catch (const Obstacle& obstacle) {
   close(obstacle.reason, obstacle.what());
 } catch (const std::exception& error) {
@@ -186,6 +219,7 @@ bool Relay::flush() {
   const int before = ended();
 
   const auto room = is<Relaying>() ? buffer_size : room_for_notifications;
+  if (!client.out.empty() && !std::exchange(has_sent_, true)) hub_.senders.insert(this);
   // A later write could empty a buffer that has stopped the reads, and no event would resume them.
   client.send();
   if (upstream != nullptr) upstream->flush(client.out.size() < room);
@@ -215,6 +249,7 @@ void Relay::close(Reason reason, const std::string& detail) {
 
 void Relay::end(std::string_view code, const std::string& text, std::optional<Failure> failure) {
   finished = true;
+  stir();
   const bool tells = !code.empty() && !conversation_.within_answer();
   const bool runs = conversation_.unanswered();
   auto fatal = tells ? error_message("FATAL", code, text) : "";

@@ -14,15 +14,19 @@ namespace router::proxy {
 
 class Relay final : public Task {
  public:
-  Relay(Hub& hub, Client client, Backend backend, Parameters reported);
+  Relay(Hub& hub, std::string key, Client client, Backend backend, Parameters reported);
   ~Relay() override;
   void advance() override;
   // Tells the client the reason, and counts it.
   void close(Reason reason, const std::string& detail = "");
 
-  void check_client() {
-    if (!finished) client_.stream->end_if_peer_is_gone();
-  }
+  // Ends the session if its client's machine is gone.
+  void check_client();
+  // Leaves the reviews if nothing is left to do. Call it only while the plan is calm.
+  void rest();
+  void stir();
+  // The session is the first one in Hub::restore_queue, and a seat is free.
+  void take_turn();
 
   bool runs_request() const { return is<Relaying>() && conversation_.unanswered(); }
   // Answers a request that the server has not seen with 57014, unless it may begin a transaction.
@@ -41,7 +45,7 @@ class Relay final : public Task {
 
   // Adds this session to the sums of all sessions.
   void report(Progress& progress, Counts& counts) const;
-  bool has_request_and_awaits_restore() const;
+  const std::string& key() const { return key_; }  // in Hub::relays
   Service service() const { return client_.service; }
   const Backend& backend() const { return backend_; }
   const Identity& identity() const { return client_.identity; }
@@ -101,6 +105,8 @@ class Relay final : public Task {
   bool goes_first() const { return backend_.state.goes_first() && !awaits_verdict(); }
 
   // relay.cpp
+  enum class Rest { none, with_server, asleep };
+  Rest possible_rest() const;
   void step();
   void forward_requests();
   bool holds(const Piece& piece);
@@ -133,6 +139,8 @@ class Relay final : public Task {
   void send_sync(int hold);
   void stay_parked(Parked& parked);
   bool may_restore() const;
+  bool has_turn();
+  void leave_queue();
   void restore(Restoring& restoring);
   bool is_restored(Restoring& restoring);
   bool accepts_server(Restoring& restoring);
@@ -145,6 +153,7 @@ class Relay final : public Task {
   void await_turn(const Restored& restored);
 
   Hub& hub_;
+  const std::string key_;
   Client client_;
   Backend backend_;  // without a stream once the server has stopped
   Conversation conversation_;
@@ -158,7 +167,13 @@ class Relay final : public Task {
   std::uint64_t sent_after_ = 0;  // the WAL had reached this position before each open request
   bool must_not_repeat_ = false;  // the open requests
   std::list<Relay*>::iterator awake_;
-  bool leaves_ = false;  // the client has sent Terminate
+  std::list<Relay*>::iterator place_;  // in Hub::restless, or in Hub::resting
+  Rest rest_ = Rest::none;
+  std::optional<Seat> rest_count_;
+  std::optional<Hub::Ticket> ticket_;
+  bool is_called_ = false;  // by take_turn()
+  bool has_sent_ = false;   // it is in Hub::senders
+  bool leaves_ = false;     // the client has sent Terminate
   Time last_answer_{};
   ListedClient listed_;
 };

@@ -4,6 +4,7 @@
 #include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -79,6 +80,11 @@ void Stream::end_if_peer_is_gone() {
   if (ended || ::getsockopt(socket(), IPPROTO_TCP, TCP_INFO, &state, &size) != 0) return;
   const bool unanswered = state.tcpi_retransmits >= 3 || state.tcpi_probes >= 3;
   if (unanswered && state.tcpi_last_ack_recv >= longest_silence_ms) end("the peer does not answer");
+}
+
+bool Stream::awaits_acknowledgement() const {
+  int count = 0;
+  return ::ioctl(socket(), TIOCOUTQ, &count) == 0 && count > 0;
 }
 
 void Stream::start_tls(TlsConnection connection) {

@@ -50,6 +50,7 @@ class Stream final : Watcher {
   void reset_if_killed();
   // Ends the stream if its peer has long acknowledged nothing. Keepalives cover only an idle socket.
   void end_if_peer_is_gone();
+  bool awaits_acknowledgement() const;
   // Reads all that has arrived.
   void drain() { receive(true); }
   // Sends what the socket takes of `out`.
