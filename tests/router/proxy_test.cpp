@@ -254,6 +254,18 @@ TEST_CASE("proxy: only the right password passes") {
   }
 }
 
+TEST_CASE("proxy: cached keys serve only the same password, salt and iterations") {
+  KeyCache cache;
+  cache.keep({"pass", "word", 12}, {"client", "server"});
+  CHECK(cache.find({"pass", "word", 12}).value().client == "client");
+  for (const auto& other : {Derivation{"Pass", "word", 12},
+                            Derivation{"pass", "Word", 12},
+                            Derivation{"pass", "word", 13},
+                            Derivation{"passw", "ord", 12},
+                            Derivation{"pass", "word1", 2}})
+    CHECK(!cache.find(other));
+}
+
 TEST_CASE("proxy: the timeouts of a URI for libpq do not reach the server") {
   const auto passed = [](const std::string& name) {
     const auto body = int32(protocol_3_0) + "user\0app\0"s + zero_ended(name) + "2\0\0"s;

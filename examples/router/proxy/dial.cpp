@@ -94,6 +94,7 @@ void Dial::disconnect() {
   backend = {};
   login.reset();
   count_.reset();
+  derivation_.reset();
   turn_.reset();
   ready_ = false;
 }
@@ -143,10 +144,21 @@ void Dial::negotiate() {
 void Dial::log_in() {
   consume(backend.framer, backend.stream->in, buffer_size, [&](const Piece& piece) {
     if (login->complete()) return false;
+    find_keys(piece);
     if (!backend.state.take(piece)) backend.stream->out += login->answer(piece);
     return true;
   });
   backend.cancel_key = login->cancel_key;
+  if (!login->complete() || !derivation_) return;
+  hub_.keys.keep(*derivation_, *login->derived);
+  derivation_.reset();
+}
+
+void Dial::find_keys(const Piece& piece) {
+  const auto wanted = login->derivation_for(piece);
+  if (!wanted || (login->derived = hub_.keys.find(*wanted))) return;
+  derivation_ = wanted;
+  login->derived = scram_keys(wanted->password, wanted->salt, wanted->iterations);
 }
 
 // Counts after the login, so that two routers can't both take the last connection. Returns false while

@@ -39,6 +39,7 @@ class Dial {
   bool awaits_room(const Refusal& refusal);
   void negotiate();
   void log_in();
+  void find_keys(const Piece& piece);
   bool has_room();
   void disconnect();
 
@@ -54,6 +55,7 @@ class Dial {
   };
   std::optional<Count> count_;
   std::optional<Seat> turn_;
+  std::optional<Derivation> derivation_;  // that the cache lacks
   const Time began_ = clock_now();
   bool ready_ = false;
   std::shared_ptr<const Tls> tls_;

@@ -6,6 +6,7 @@
 #include <unordered_set>
 
 #include "proxy/plan.hpp"
+#include "proxy/secrets.hpp"
 #include "proxy/state.hpp"
 #include "proxy/stream.hpp"
 
@@ -88,6 +89,7 @@ struct Hub {
   std::size_t read_turn = 0;
   long role_question = 0;
   std::set<std::pair<std::string, std::string>> proven;  // addresses and roles of admitted clients
+  KeyCache keys;
 
   std::map<Service, Seats> clients;
   std::map<std::tuple<Service, std::string, std::string>, Seats> pools;  // by role and database

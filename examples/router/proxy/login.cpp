@@ -230,21 +230,33 @@ std::string ServerLogin::begin_scram(Reader mechanisms) {
       zero_ended(binds ? "SCRAM-SHA-256-PLUS" : "SCRAM-SHA-256") + int32(first.size()) + first);
 }
 
+std::optional<Derivation> ServerLogin::derivation_for(const Piece& piece) const {
+  if (step_ != Step::scram_first || identity_.keys || derived || piece.type != 'R' || !piece.last)
+    return std::nullopt;
+  Reader fields(piece.body);
+  if (fields.int32() != request_sasl_continue) return std::nullopt;
+  return derivation_in(fields.rest());
+}
+
+Derivation ServerLogin::derivation_in(std::string_view challenge) const {
+  const auto iterations = std::strtol(scram_attribute(challenge, 'i').c_str(), nullptr, 10);
+  if (iterations < 1 || iterations > most_iterations)
+    throw Refusal("28000",
+                  fmt::format("the router computes at most {} SCRAM iterations; set the password "
+                              "again with a lower scram_iterations",
+                              most_iterations));
+  return {
+      *identity_.password, decoded(scram_attribute(challenge, 's')), static_cast<int>(iterations)};
+}
+
 std::string ServerLogin::prove(std::string_view challenge) {
   const auto nonce = scram_attribute(challenge, 'r');
   if (!nonce.starts_with(nonce_)) violation("malformed SCRAM message");
 
-  auto keys = identity_.keys;
+  auto keys = identity_.keys ? identity_.keys : derived;
   if (!keys) {
-    const auto iterations = std::strtol(scram_attribute(challenge, 'i').c_str(), nullptr, 10);
-    if (iterations < 1 || iterations > most_iterations)
-      throw Refusal("28000",
-                    fmt::format("the router computes at most {} SCRAM iterations; set the password "
-                                "again with a lower scram_iterations",
-                                most_iterations));
-    keys = scram_keys(*identity_.password,
-                      decoded(scram_attribute(challenge, 's')),
-                      static_cast<int>(iterations));
+    const auto [password, salt, iterations] = derivation_in(challenge);
+    keys = scram_keys(password, salt, iterations);
   }
 
   const auto reply = fmt::format("c={},r={}", spilo::base64(header_ + binding_), nonce);

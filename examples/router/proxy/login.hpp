@@ -58,7 +58,10 @@ class ServerLogin {
   // Returns the bytes for the server. Throws a Refusal, also for the server's own error.
   std::string answer(const Piece& piece);
   bool complete() const { return complete_; }
+  // Set if answer() would have to derive keys for this piece. The caller can put them in `derived`.
+  std::optional<Derivation> derivation_for(const Piece& piece) const;
 
+  std::optional<ScramKeys> derived;
   Parameters reported;
   std::string notices;     // whole messages
   std::string cancel_key;  // the process id and the secret
@@ -66,6 +69,7 @@ class ServerLogin {
  private:
   std::string authenticate(Reader fields);
   std::string begin_scram(Reader mechanisms);
+  Derivation derivation_in(std::string_view challenge) const;
   std::string prove(std::string_view challenge);
 
   enum class Step { unasked, answered, scram_first, scram_final, admitted };

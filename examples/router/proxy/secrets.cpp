@@ -13,6 +13,7 @@ namespace router::proxy {
 namespace {
 
 constexpr std::size_t key_size = 32;
+constexpr std::size_t most_cached_keys = 10'000;
 
 const unsigned char* octets(std::string_view text) {
   return reinterpret_cast<const unsigned char*>(text.data());
@@ -87,6 +88,21 @@ ScramKeys scram_keys(std::string_view password, std::string_view salt, int itera
                         room_in(salted)) != 1)
     fail("OpenSSL refuses PBKDF2");
   return {hmac(salted, "Client Key"), hmac(salted, "Server Key")};
+}
+
+std::string KeyCache::name_of(const Derivation& derivation) const {
+  const auto& [password, salt, iterations] = derivation;
+  return hmac(secret_, packet(password) + packet(salt) + std::to_string(iterations));
+}
+
+std::optional<ScramKeys> KeyCache::find(const Derivation& derivation) const {
+  const auto found = keys_.find(name_of(derivation));
+  return found == keys_.end() ? std::nullopt : std::optional(found->second);
+}
+
+void KeyCache::keep(const Derivation& derivation, const ScramKeys& keys) {
+  if (keys_.size() >= most_cached_keys) keys_.clear();
+  keys_[name_of(derivation)] = keys;
 }
 
 std::optional<Verifier> verifier_of(const std::string& secret) {

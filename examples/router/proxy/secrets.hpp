@@ -1,6 +1,7 @@
 // The arithmetic of the logins with SCRAM-SHA-256 (RFC 5802) and MD5.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -23,6 +24,24 @@ struct ScramKeys {
   std::string client, server;
 };
 ScramKeys scram_keys(std::string_view password, std::string_view salt, int iterations);
+
+// The input of scram_keys(), which takes milliseconds.
+struct Derivation {
+  std::string password, salt;
+  int iterations;
+};
+
+// The keys of the passwords that a server has accepted.
+class KeyCache {
+ public:
+  std::optional<ScramKeys> find(const Derivation& derivation) const;
+  void keep(const Derivation& derivation, const ScramKeys& keys);
+
+ private:
+  std::string name_of(const Derivation& derivation) const;
+  const std::string secret_ = random_bytes(32);
+  std::map<std::string, ScramKeys> keys_;
+};
 
 struct Verifier {
   std::string iterations, salt;  // as text

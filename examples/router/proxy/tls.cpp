@@ -62,6 +62,15 @@ std::shared_ptr<SSL_CTX> new_context(const Values& files, const std::string& sid
   return owner;
 }
 
+// Before version 18, PostgreSQL takes only P-256 by default. Another first offer costs a second
+// ClientHello. The first list needs OpenSSL 3.5; the other has the default groups of 3.0.
+void offer_p256_first(SSL_CTX* context) {
+  if (SSL_CTX_set1_groups_list(context, "*P-256:DEFAULT") != 1)
+    SSL_CTX_set1_groups_list(
+        context, "P-256:X25519:X448:P-521:P-384:ffdhe2048:ffdhe3072:ffdhe4096:ffdhe6144:ffdhe8192");
+  ERR_clear_error();
+}
+
 int select_protocol(SSL*,
                     const unsigned char** chosen,
                     unsigned char* chosen_size,
@@ -87,8 +96,10 @@ TlsConnection new_connection(SSL_CTX* context) {
 
 Tls::Tls(const Values& files, std::string sslmode)
     : sslmode_(std::move(sslmode)), checks_clients_(files.contains("client_tls_ca_file")) {
-  if (offered_to_servers())
+  if (offered_to_servers()) {
     for_servers_ = new_context(files, "server_tls_", sslmode_.starts_with("verify"));
+    offer_p256_first(for_servers_.get());
+  }
   if (!files.contains("client_tls_cert_file")) return;
   for_clients_ = new_context(files, "client_tls_", checks_clients_);
   SSL_CTX_set_alpn_select_cb(for_clients_.get(), select_protocol, nullptr);
