@@ -94,6 +94,7 @@ void Dial::disconnect() {
   backend = {};
   login.reset();
   count_.reset();
+  deriving_.reset();
   derivation_.reset();
   turn_.reset();
   ready_ = false;
@@ -143,22 +144,38 @@ void Dial::negotiate() {
 
 void Dial::log_in() {
   consume(backend.framer, backend.stream->in, buffer_size, [&](const Piece& piece) {
-    if (login->complete()) return false;
-    find_keys(piece);
+    if (login->complete() || !has_keys_for(piece)) return false;
     if (!backend.state.take(piece)) backend.stream->out += login->answer(piece);
     return true;
   });
   backend.cancel_key = login->cancel_key;
-  if (!login->complete() || !derivation_) return;
+  if (!login->complete() || !derivation_ || !login->derived) return;
   hub_.keys.keep(*derivation_, *login->derived);
   derivation_.reset();
 }
 
-void Dial::find_keys(const Piece& piece) {
+// Returns false while the crew derives them. If the crew has failed, the login meets the same error.
+bool Dial::has_keys_for(const Piece& piece) {
+  if (derivation_) return !deriving_;
   const auto wanted = login->derivation_for(piece);
-  if (!wanted || (login->derived = hub_.keys.find(*wanted))) return;
+  if (!wanted || (login->derived = hub_.keys.find(*wanted))) return true;
+
   derivation_ = wanted;
-  login->derived = scram_keys(wanted->password, wanted->salt, wanted->iterations);
+  const auto keys = std::make_shared<std::optional<ScramKeys>>();
+  deriving_ = hub_.poller.crew.send(
+      [keys, input = *wanted] {
+        try {
+          *keys = scram_keys(input.password, input.salt, input.iterations);
+        } catch (const std::runtime_error&) {
+          keys->reset();
+        }
+      },
+      [keys, this] {
+        deriving_.reset();
+        login->derived = *keys;
+        owner_.advance();
+      });
+  return false;
 }
 
 // Counts after the login, so that two routers can't both take the last connection. Returns false while

@@ -39,7 +39,7 @@ class Dial {
   bool awaits_room(const Refusal& refusal);
   void negotiate();
   void log_in();
-  void find_keys(const Piece& piece);
+  bool has_keys_for(const Piece& piece);
   bool has_room();
   void disconnect();
 
@@ -56,6 +56,7 @@ class Dial {
   std::optional<Count> count_;
   std::optional<Seat> turn_;
   std::optional<Derivation> derivation_;  // that the cache lacks
+  Crew::Errand deriving_;
   const Time began_ = clock_now();
   bool ready_ = false;
   std::shared_ptr<const Tls> tls_;

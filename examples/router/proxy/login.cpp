@@ -8,7 +8,7 @@ namespace router::proxy {
 namespace {
 
 constexpr std::uint32_t newest_minor_version = 2;
-// A role can choose its own secret, and each iteration blocks all clients.
+// A role can choose its own secret, and each iteration delays other logins.
 constexpr int most_iterations = 100'000;
 
 enum Request : std::uint32_t {

@@ -1,4 +1,4 @@
-// The router's own proxy. It has a thread, so a slow PgBouncer or store delays no client.
+// The router's own proxy. It has its own threads, so a slow PgBouncer or store delays no client.
 #pragma once
 
 #include <functional>

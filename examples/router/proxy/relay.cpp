@@ -220,6 +220,10 @@ bool Relay::flush() {
 
   const auto room = is<Relaying>() ? buffer_size : room_for_notifications;
   if (!client.out.empty() && !std::exchange(has_sent_, true)) hub_.senders.insert(this);
+  if (possible_rest() == Rest::with_server) {
+    const bool client_waits = client.postpone();
+    if (upstream->postpone() || client_waits) return true;
+  }
   // A later write could empty a buffer that has stopped the reads, and no event would resume them.
   client.send();
   if (upstream != nullptr) upstream->flush(client.out.size() < room);

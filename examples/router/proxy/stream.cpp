@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 
 #include <algorithm>
+#include <thread>
 
 #include "proxy/wire.hpp"
 #include "sockets.hpp"
@@ -16,6 +17,12 @@ namespace router::proxy {
 namespace {
 
 constexpr std::uint32_t longest_silence_ms = 25'000;  // as with the keepalives
+
+// A call costs as much as this number of bytes, also for a short message.
+constexpr std::size_t cost_of_read = 2 << 10, cost_of_write = 8 << 10;
+// Less work is not worth waking a thread.
+constexpr std::size_t least_share = 64 << 10;
+const std::size_t cores = std::max(std::thread::hardware_concurrency(), 1U);
 
 bool would_block() {
   return errno == EAGAIN || errno == EINTR;
@@ -28,8 +35,11 @@ void reset_at_close(int socket, bool resets) {
 
 }  // namespace
 
-Poller::Poller() : epoll_(::epoll_create1(EPOLL_CLOEXEC)) {
+// One core stays free for the proxy's thread.
+Poller::Poller()
+    : crew(std::max<std::size_t>(cores - 1, 1)), epoll_(::epoll_create1(EPOLL_CLOEXEC)) {
   if (epoll_.get() < 0) fail("epoll_create1: {}", last_system_error());
+  watch(crew.descriptor(), EPOLLIN, *this);
 }
 
 void Poller::watch(int descriptor, std::uint32_t events, Watcher& watcher) {
@@ -51,19 +61,54 @@ void Poller::forget(int descriptor) {
 void Poller::wait(Time until) {
   const auto limit = std::max(std::chrono::ceil<Duration>(until - clock_now()), Duration(0));
   epoll_event ready[256];
-  const int count =
+  const int result =
       ::epoll_wait(epoll_.get(), ready, std::size(ready), static_cast<int>(limit.count()));
-  for (int at = 0; at < count; ++at)
-    if (auto* watcher = watchers_[static_cast<std::size_t>(ready[at].data.fd)])
-      watcher->on_ready(ready[at].events);
+  const auto count = static_cast<std::size_t>(std::max(result, 0));
+  const auto watcher_of = [&](std::size_t at) {
+    return watchers_[static_cast<std::size_t>(ready[at].data.fd)];
+  };
+
+  std::size_t bytes = 0;
+  for (std::size_t at = 0; at < count; ++at)
+    if (const auto* watcher = watcher_of(at)) bytes += watcher->expected_bytes();
+  crew.share(helpers_for(bytes + count * cost_of_read), count, [&](std::size_t at) {
+    if (auto* watcher = watcher_of(at)) watcher->fetch(ready[at].events);
+  });
+
+  postpones_ = count > 1 && helpers_for(bytes + count * cost_of_write) > 0;
+  for (std::size_t at = 0; at < count; ++at)
+    if (auto* watcher = watcher_of(at)) watcher->on_ready(ready[at].events);
+  if (std::exchange(postpones_, false)) send_postponed();
+}
+
+std::size_t Poller::helpers_for(std::size_t bytes) const {
+  return std::clamp<std::size_t>(bytes / least_share, 1, cores) - 1;
+}
+
+void Poller::send_postponed() {
+  std::erase(postponed_, nullptr);
+  std::size_t bytes = 0;
+  for (const auto* stream : postponed_) bytes += cost_of_write + stream->out.size();
+  crew.share(
+      helpers_for(bytes), postponed_.size(), [&](std::size_t at) { postponed_[at]->send(); });
+
+  for (auto* stream : postponed_) {
+    if (stream == nullptr) continue;
+    stream->is_postponed_ = false;
+    stream->owner->advance();
+  }
+  postponed_.clear();
 }
 
 Stream::Stream(Poller& poller, FileDescriptor socket, Task& task)
-    : owner(&task), poller_(poller), socket_(std::move(socket)) {}
+    : owner(&task),
+      poller_(poller),
+      channel_(std::make_shared<Channel>(Channel{std::move(socket)})) {}
 
 Stream::~Stream() {
-  if (tls_ && !ended && !in_handshake()) SSL_shutdown(tls_.get());
+  if (tls() != nullptr && !ended && !in_handshake()) SSL_shutdown(tls());
   ERR_clear_error();
+  if (is_postponed_) *std::ranges::find(poller_.postponed_, this) = nullptr;
   poller_.forget(socket());
   reset_at_close(socket(), false);
 }
@@ -88,33 +133,58 @@ bool Stream::awaits_acknowledgement() const {
 }
 
 void Stream::start_tls(TlsConnection connection) {
-  tls_ = std::move(connection);
-  if (SSL_set_fd(tls_.get(), socket()) != 1) fail("OpenSSL can't use the socket");
-  receive(false);
+  channel_->tls = std::move(connection);
+  in_handshake_ = true;
+  if (SSL_set_fd(tls(), socket()) != 1) fail("OpenSSL can't use the socket");
+  if (!ended && SSL_is_server(tls()) == 0) continue_handshake();
 }
 
-void Stream::on_ready(std::uint32_t events) {
+void Stream::continue_handshake() {
+  poller_.forget(socket());
+  watched_ = 0;
+  const auto result = std::make_shared<TlsResult>();
+  handshake_step_ = poller_.crew.send(
+      [result, channel = channel_] {
+        *result = TlsResult(channel->tls.get(), SSL_do_handshake(channel->tls.get()));
+      },
+      [result, this] {
+        handshake_step_.reset();
+        in_handshake_ = !tls_goes_on(*result);
+        owner->advance();
+      });
+}
+
+void Stream::fetch(std::uint32_t events) {
+  if (in_handshake()) return;
   // After a hangup the rest is read at once. The kernel's buffer limits it.
   const bool hangup = (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
+  const auto before = in.size();
   if (hangup || (events & EPOLLIN) != 0 || tls_must_write_) receive(hangup);
+  last_fetched_ = in.size() - before;
+}
+
+void Stream::on_ready(std::uint32_t) {
+  if (ended)
+    poller_.forget(socket());
+  else if (in_handshake())
+    return continue_handshake();
   owner->advance();  // can destroy this stream
 }
 
 void Stream::receive(bool to_the_end) {
   // The poller does not know of bytes that OpenSSL has read ahead.
   while (!ended && read_once())
-    if (peeks || !(to_the_end || (tls_ && SSL_has_pending(tls_.get()) != 0))) return;
+    if (peeks || !(to_the_end || (tls() != nullptr && SSL_has_pending(tls()) != 0))) return;
 }
 
 bool Stream::read_once() {
   char bytes[buffer_size];
   long count = 0;
-  if (tls_) {
-    tls_must_write_ = false;
+  if (tls() != nullptr) {
     // Reading ahead saves a system call, but a fast peer could keep receive() going for ever.
-    SSL_set_read_ahead(tls_.get(), in.size() < buffer_size ? 1 : 0);
-    count = SSL_read(tls_.get(), bytes, sizeof bytes);
-    if (!tls_goes_on(static_cast<int>(count))) return false;
+    SSL_set_read_ahead(tls(), in.size() < buffer_size ? 1 : 0);
+    count = SSL_read(tls(), bytes, sizeof bytes);
+    if (!tls_goes_on({tls(), static_cast<int>(count)})) return false;
   } else {
     count = ::recv(socket(), bytes, peeks ? 1 : sizeof bytes, peeks ? MSG_PEEK : 0);
     if (count == 0) end("the connection was closed");
@@ -127,14 +197,14 @@ bool Stream::read_once() {
 
 bool Stream::write_once() {
   const auto size = std::min<std::size_t>(out.size(), 1 << 20);
-  const long count = tls_ ? SSL_write(tls_.get(), out.data(), static_cast<int>(size))
-                          : ::send(socket(), out.data(), size, MSG_NOSIGNAL);
+  const long count = tls() != nullptr ? SSL_write(tls(), out.data(), static_cast<int>(size))
+                                      : ::send(socket(), out.data(), size, MSG_NOSIGNAL);
   if (count > 0) {
     out.erase(0, static_cast<std::size_t>(count));
     return true;
   }
-  if (tls_ ? SSL_get_error(tls_.get(), static_cast<int>(count)) == SSL_ERROR_WANT_WRITE
-           : would_block())
+  if (tls() != nullptr ? SSL_get_error(tls(), static_cast<int>(count)) == SSL_ERROR_WANT_WRITE
+                       : would_block())
     return false;
 
   // The peer's last message can tell why it has gone.
@@ -145,22 +215,32 @@ bool Stream::write_once() {
   return false;
 }
 
-bool Stream::tls_goes_on(int result) {
-  if (result > 0) return true;
-  const int error = SSL_get_error(tls_.get(), result);
-  tls_must_write_ = error == SSL_ERROR_WANT_WRITE;
-  if (error == SSL_ERROR_WANT_READ || tls_must_write_) return false;
-
-  const char* cause = ERR_reason_error_string(ERR_peek_error());
-  end(cause == nullptr ? "the connection was closed" : fmt::format("TLS: {}", cause));
+Stream::TlsResult::TlsResult(SSL* connection, int result) {
+  if (result > 0) return;
+  error = SSL_get_error(connection, result);
+  if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) return;
+  cause = ERR_reason_error_string(ERR_peek_error());
   ERR_clear_error();
-  return false;
 }
 
+bool Stream::tls_goes_on(const TlsResult& result) {
+  const auto [error, cause] = result;
+  tls_must_write_ = error == SSL_ERROR_WANT_WRITE;
+  if (error != SSL_ERROR_NONE && error != SSL_ERROR_WANT_READ && !tls_must_write_)
+    end(cause == nullptr ? "the connection was closed" : fmt::format("TLS: {}", cause));
+  return error == SSL_ERROR_NONE;
+}
+
+// The crew calls this, too, so the poller forgets the socket only later.
 void Stream::end(std::string cause) {
   ended = true;
   failure = std::move(cause);
-  poller_.forget(socket());
+}
+
+bool Stream::postpone() {
+  if (!poller_.postpones_ || out.empty() || ended) return false;
+  if (!std::exchange(is_postponed_, true)) poller_.postponed_.push_back(this);
+  return true;
 }
 
 void Stream::send() {
@@ -176,7 +256,8 @@ void Stream::flush(bool reads) {
 void Stream::await(bool reads) {
   trim(in);
   trim(out);
-  if (ended) return;
+  if (ended) return poller_.forget(socket());
+  if (handshake_step_) return;
 
   const bool writes = tls_must_write_ || (!out.empty() && !in_handshake());
   const std::uint32_t wanted = EPOLLRDHUP | (reads ? EPOLLIN : 0U) | (writes ? EPOLLOUT : 0U);

@@ -1,6 +1,7 @@
 // Moves bytes between sockets and buffers, with or without TLS. It knows nothing of PostgreSQL.
 #pragma once
 
+#include "proxy/crew.hpp"
 #include "proxy/tls.hpp"
 #include "system.hpp"
 
@@ -9,23 +10,40 @@ namespace router::proxy {
 // Something that waits for a descriptor.
 class Watcher {
  public:
+  // Runs before any on_ready() of this round, on any thread. It may touch only this object.
+  virtual void fetch(std::uint32_t) {}
+  // The bytes that fetch() will probably read.
+  virtual std::size_t expected_bytes() const { return 0; }
   virtual void on_ready(std::uint32_t events) = 0;
 
  protected:
   ~Watcher() = default;
 };
 
-class Poller {
+class Stream;
+
+class Poller final : Watcher {
  public:
   Poller();
   void watch(int descriptor, std::uint32_t events, Watcher& watcher);
   void forget(int descriptor);
   // Calls the watchers that are ready. A watcher must tolerate a call without cause.
+  // A round has three steps: the reads, the calls, and the postponed writes. If the round is large,
+  // the crew shares the first and the last step.
   void wait(Time until);
 
+  Crew crew;
+
  private:
+  friend Stream;
+  void on_ready(std::uint32_t) override { crew.collect(); }
+  std::size_t helpers_for(std::size_t bytes) const;
+  void send_postponed();
+
   FileDescriptor epoll_;
   std::vector<Watcher*> watchers_;  // by descriptor
+  bool postpones_ = false;
+  std::vector<Stream*> postponed_;  // null: destroyed since then
 };
 
 // The owner of streams.
@@ -55,15 +73,19 @@ class Stream final : Watcher {
   void drain() { receive(true); }
   // Sends what the socket takes of `out`.
   void send();
+  // Returns true if the poller sends `out` at the end of this round, and then calls advance() again.
+  // For the owner, that is the same as a socket that is full for a moment.
+  bool postpone();
   // Sends, and waits for the socket. Call it at the end of each advance(). Without `reads`, the peer
   // has to wait.
   void flush(bool reads = true);
   // The second half of flush(), for an owner whose `reads` depends on what is left in `out`.
   void await(bool reads);
 
-  SSL* tls() const { return tls_.get(); }
-  bool in_handshake() const { return tls_ && SSL_is_init_finished(tls_.get()) == 0; }
-  int socket() const { return socket_.get(); }
+  // Do not use the object while in_handshake(): another thread can have it.
+  SSL* tls() const { return channel_->tls.get(); }
+  bool in_handshake() const { return in_handshake_; }
+  int socket() const { return channel_->socket.get(); }
 
   Task* owner;
   std::string in, out;
@@ -72,18 +94,36 @@ class Stream final : Watcher {
   std::string failure;
 
  private:
+  friend Poller;
+  // A step of the handshake shares it, and can outlast the stream.
+  struct Channel {
+    FileDescriptor socket;
+    TlsConnection tls{nullptr, SSL_free};
+  };
+  struct TlsResult {
+    TlsResult() = default;
+    // Call this on the thread that got `result`.
+    TlsResult(SSL* connection, int result);
+    int error = SSL_ERROR_NONE;
+    const char* cause = nullptr;
+  };
+
+  void fetch(std::uint32_t events) override;
+  std::size_t expected_bytes() const override { return last_fetched_; }
   void on_ready(std::uint32_t events) override;
+  void continue_handshake();
   void receive(bool to_the_end);
   bool read_once();
   bool write_once();
-  bool tls_goes_on(int result);
+  bool tls_goes_on(const TlsResult& result);
   void end(std::string cause);
 
   Poller& poller_;
-  FileDescriptor socket_;
-  TlsConnection tls_{nullptr, SSL_free};
+  std::shared_ptr<Channel> channel_;
+  Crew::Errand handshake_step_;
+  std::size_t last_fetched_ = 0;
   std::uint32_t watched_ = 0;
-  bool tls_must_write_ = false;
+  bool in_handshake_ = false, tls_must_write_ = false, is_postponed_ = false;
 };
 
 // Begins to connect to a numeric address. A failure shows as the end of the stream, or throws.
