@@ -10,6 +10,11 @@ add_library(spilo_router_proxy STATIC proxy/arrival.cpp proxy/cancel.cpp proxy/d
   proxy/relay.cpp proxy/stream.cpp proxy/tls.cpp proxy_pilot.cpp sockets.cpp
   proxy/loss.cpp proxy/passage.cpp proxy/room.cpp proxy/trial.cpp client_list.cpp proxy/crew.cpp)
 target_link_libraries(spilo_router_proxy PUBLIC spilo_router_protocol OpenSSL::SSL Threads::Threads PRIVATE Boost::headers spilo_warnings spilo_sanitizers)
+# Each byte of each client passes this code, so a build for size compiles it for speed.
+if(CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_CXX_FLAGS_RELEASE MATCHES "-Os")
+  target_compile_options(spilo_router_protocol PRIVATE -O2 -fno-semantic-interposition)
+  target_compile_options(spilo_router_proxy PRIVATE -O2 -fno-semantic-interposition)
+endif()
 add_executable(spilo_router journal.cpp link.cpp members.cpp node_watch.cpp pooler/console.cpp pooler/pooler.cpp session.cpp
   status_server.cpp watchdog.cpp worker.cpp main.cpp)
 set_target_properties(spilo_router PROPERTIES OUTPUT_NAME spilo-router)

@@ -61,6 +61,9 @@ void prepare_process() {
   if (::geteuid() == 0) router::fail("the router does not run as root; start it as another user");
   std::signal(SIGPIPE, SIG_IGN);
   ::mallopt(M_ARENA_MAX, 1);  // a heap for each thread would only cost memory
+  // The copies of a long statement then reuse their pages. New pages cost more than the relaying.
+  ::mallopt(M_MMAP_THRESHOLD, 4 << 20);
+  ::mallopt(M_TRIM_THRESHOLD, 8 << 20);
 
   // Each connection needs a descriptor. PgBouncer inherits this limit.
   if (rlimit files{}; ::getrlimit(RLIMIT_NOFILE, &files) == 0) {

@@ -370,6 +370,39 @@ struct Fuzzer {
   std::mt19937_64 chance{seed};
 };
 
+TEST_CASE_FIXTURE(Fuzzer, "proxy: a run of rows has the effect of its single messages") {
+  std::size_t longest_run = 0;
+  for (std::size_t round = 0; round < rounds; ++round) {
+    std::string bytes;
+    for (auto count = below(40); count > 0; --count)
+      bytes += message("DDDDddCT"[below(8)], std::string(below(below(9) ? 9 : 30'000), 'D'));
+    bytes = damaged(bytes.substr(0, below(bytes.size() + 1)));
+
+    const auto effect = [&](std::string_view rows) {
+      Talk talk;
+      talk.client(talk.execute + talk.execute + talk.sync);
+      SessionState state;
+      Framer framer;
+      std::string unread = bytes, taken;
+      const auto take = [&](const Piece& piece) {
+        if (!state.take(piece)) talk.conversation.from_server(piece);
+        taken += piece.raw;
+        longest_run = std::max(longest_run, piece.messages);
+        return true;
+      };
+      try {
+        consume(framer, unread, buffer_size, take, rows);
+      } catch (const Refusal&) {
+        taken += '!';
+      }
+      const auto& known = talk.conversation;
+      return std::tuple(taken, unread, state.answers(), known.awaited(), known.within_answer());
+    };
+    REQUIRE((effect("") == effect(rows_of_server)));
+  }
+  CHECK(longest_run > 3);
+}
+
 TEST_CASE_FIXTURE(Fuzzer, "proxy: any bytes are relayed unchanged, or refused") {
   for (std::size_t round = 0; round < rounds; ++round) {
     CAPTURE(round);

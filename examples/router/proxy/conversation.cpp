@@ -47,6 +47,7 @@ void Conversation::keep(const Piece& piece) {
               piece.type == 'd' || piece.type == 'c' || piece.type == 'f';
   if (has_gap_) return;
   if (answered_bytes_ > journal_.size() / 2) journal_.erase(0, std::exchange(answered_bytes_, 0));
+  reserve_for(piece, journal_, longest_journal);
   journal_ += piece.raw;
   awaited_.back().size += piece.raw.size();
 }

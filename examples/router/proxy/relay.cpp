@@ -121,7 +121,7 @@ void Relay::step() {
 }
 
 void Relay::forward_requests() {
-  consume(client_.framer, client_.stream->in, buffer_size, [&](const Piece& piece) {
+  const auto forward = [&](const Piece& piece) {
     if (order_ != Order::go && holds(piece)) return false;
     if (!conversation_.unanswered()) sent_after_ = run_->position;
     conversation_.from_client(piece);
@@ -129,7 +129,8 @@ void Relay::forward_requests() {
     leaves_ |= piece.type == 'X';
     backend_.stream->out += piece.raw;
     return true;
-  });
+  };
+  consume(client_.framer, client_.stream->in, buffer_size, forward, rows_of_client);
 }
 
 bool Relay::holds(const Piece& piece) {
@@ -182,12 +183,13 @@ void Relay::read_answers() {
   // After a ReadyForQuery, the client may expect the next answers at once.
   for (std::size_t due = 0;
        due == 0 && (due = due_answers(conversation_, backend_.framer, stream.in)) > 0;) {
-    consume(backend_.framer, stream.in, buffer_size, [&](const Piece& piece) {
+    const auto take = [&](const Piece& piece) {
       if (due == 0 || ends_connection(piece)) return false;
       due -= piece.raw.size();
       take_answer(piece);
       return true;
-    });
+    };
+    consume(backend_.framer, stream.in, buffer_size, take, rows_of_server);
   }
   check_server();
 }
@@ -225,8 +227,12 @@ bool Relay::flush() {
     if (upstream->postpone() || client_waits) return true;
   }
   // A later write could empty a buffer that has stopped the reads, and no event would resume them.
+  client.keeps_buffers = conversation_.unanswered();
   client.send();
-  if (upstream != nullptr) upstream->flush(client.out.size() < room);
+  if (upstream != nullptr) {
+    upstream->keeps_buffers = client.keeps_buffers;
+    upstream->flush(client.out.size() < room);
+  }
   client.await(client.in.size() < buffer_size &&
                (upstream == nullptr || upstream->out.size() < buffer_size));
   return ended() == before;

@@ -68,6 +68,7 @@ std::string ask_for_reports(std::string_view startup, bool for_reads) {
 bool SessionState::take(const Piece& piece, std::optional<std::string_view> parsed) {
   if (piece.first) catch_up(parsed);
   if (piece.type == report_message) {
+    reserve_for(piece, report_, largest_report);
     report_ += piece.body;
     report_is_whole_ = piece.last;
     if (report_.size() > largest_report) violation("the server's report is too large");
@@ -79,7 +80,7 @@ bool SessionState::take(const Piece& piece, std::optional<std::string_view> pars
     answers_ = 0;
     committing_.clear();
   } else if (piece.first && std::string_view("NSAE").find(piece.type) == std::string_view::npos) {
-    ++answers_;
+    answers_ += piece.messages;
   }
   return false;
 }
@@ -134,7 +135,7 @@ void SessionState::apply(const std::string& key,
   } else if (part == Part::parsed && (!name || name->size() > longest_statement_name)) {
     lost_name_ = true;
   } else if (part == Part::parsed) {
-    parts_[key] = zero_ended(*name).append(value);
+    (parts_[key] = zero_ended(*name)).append(value);
   } else {
     parts_[key] = value;
   }

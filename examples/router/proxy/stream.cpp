@@ -17,6 +17,7 @@ namespace router::proxy {
 namespace {
 
 constexpr std::uint32_t longest_silence_ms = 25'000;  // as with the keepalives
+constexpr std::size_t longest_read = 64 << 10;
 
 // A call costs as much as this number of bytes, also for a short message.
 constexpr std::size_t cost_of_read = 2 << 10, cost_of_write = 8 << 10;
@@ -178,11 +179,11 @@ void Stream::receive(bool to_the_end) {
 }
 
 bool Stream::read_once() {
-  char bytes[buffer_size];
+  char bytes[longest_read];
   long count = 0;
   if (tls() != nullptr) {
     // Reading ahead saves a system call, but a fast peer could keep receive() going for ever.
-    SSL_set_read_ahead(tls(), in.size() < buffer_size ? 1 : 0);
+    SSL_set_read_ahead(tls(), in.size() < longest_read ? 1 : 0);
     count = SSL_read(tls(), bytes, sizeof bytes);
     if (!tls_goes_on({tls(), static_cast<int>(count)})) return false;
   } else {
@@ -254,8 +255,10 @@ void Stream::flush(bool reads) {
 }
 
 void Stream::await(bool reads) {
-  trim(in);
-  trim(out);
+  if (!keeps_buffers) {
+    trim(in);
+    trim(out);
+  }
   if (ended) return poller_.forget(socket());
   if (handshake_step_) return;
 

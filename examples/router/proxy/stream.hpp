@@ -89,8 +89,9 @@ class Stream final : Watcher {
 
   Task* owner;
   std::string in, out;
-  bool peeks = false;  // `in` gets only a copy of the next byte, which stays in the socket
-  bool ended = false;  // no more bytes will come, and none can be sent
+  bool peeks = false;          // `in` gets only a copy of the next byte, which stays in the socket
+  bool keeps_buffers = false;  // more bytes will follow soon
+  bool ended = false;          // no more bytes will come, and none can be sent
   std::string failure;
 
  private:

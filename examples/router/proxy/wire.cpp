@@ -1,6 +1,9 @@
 #include "proxy/wire.hpp"
 
+#include <netinet/in.h>
+
 #include <algorithm>
+#include <cstring>
 
 namespace router::proxy {
 namespace {
@@ -99,6 +102,25 @@ std::optional<Piece> Framer::peek(std::string_view input, std::size_t whole) con
   if (input.size() < std::min(size, whole)) return std::nullopt;
   const auto part = input.substr(0, size);
   return Piece{input.front(), part, part.substr(header_size), true, part.size() == size};
+}
+
+void reserve_for(const Piece& piece, std::string& buffer, std::size_t limit) {
+  if (piece.first && !piece.last)
+    buffer.reserve(buffer.size() + std::min(size_of_message(piece.raw), limit) + buffer_size);
+}
+
+void extend_run(Piece& piece, std::string_view input) {
+  if (!piece.first || !piece.last) return;
+  auto end = piece.raw.size();
+  while (input.size() - end >= header_size && input[end] == piece.type) {
+    std::uint32_t length = 0;
+    std::memcpy(&length, &input[end + 1], sizeof length);
+    length = ntohl(length);
+    if (length < 4 || length >= input.size() - end) break;
+    end += length + 1;
+    ++piece.messages;
+  }
+  piece.raw = input.substr(0, end);
 }
 
 void Framer::take(const Piece& piece) {

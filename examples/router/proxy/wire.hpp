@@ -71,7 +71,7 @@ inline bool gets_ready_for_query(char request) {
 
 // Frees the memory of an empty buffer that has grown.
 inline void trim(std::string& buffer) {
-  constexpr std::size_t idle_capacity = 2048;
+  constexpr std::size_t idle_capacity = 128;
   if (buffer.empty() && buffer.capacity() > idle_capacity) buffer.shrink_to_fit();
 }
 
@@ -81,7 +81,16 @@ struct Piece {
   std::string_view raw;   // as it was received
   std::string_view body;  // without the header
   bool first = true, last = true;
+  std::size_t messages = 1;  // more in a run of rows, of which `body` is the first
 };
+
+// Makes room for the whole message of this piece at once, up to `limit`, and for short ones after it.
+void reserve_for(const Piece& piece, std::string& buffer, std::size_t limit);
+
+// The types of which a run of whole messages may pass as one piece.
+inline constexpr std::string_view rows_of_server = "Dd", rows_of_client = "d";
+// `input` begins with the piece.
+void extend_run(Piece& piece, std::string_view input);
 
 // Cuts one direction of a connection into pieces. It keeps no bytes.
 class Framer {
@@ -98,13 +107,16 @@ class Framer {
 
 // Calls `use` for each piece of `input`, and removes the piece, until `use` returns false.
 template <class Use>
-void consume(Framer& framer, std::string& input, std::size_t whole, Use use) {
+void consume(
+    Framer& framer, std::string& input, std::size_t whole, Use use, std::string_view rows = {}) {
   struct Eraser {
     std::string& from;
     std::size_t count = 0;
     ~Eraser() { from.erase(0, count); }
   } used{input};
-  while (const auto piece = framer.peek(std::string_view(input).substr(used.count), whole)) {
+  while (auto piece = framer.peek(std::string_view(input).substr(used.count), whole)) {
+    if (rows.find(piece->type) != std::string_view::npos)
+      extend_run(*piece, std::string_view(input).substr(used.count));
     if (!use(*piece)) return;
     framer.take(*piece);
     used.count += piece->raw.size();
