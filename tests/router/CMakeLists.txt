@@ -2,7 +2,8 @@ if(NOT SPILO_BUILD_PROGRAMS)
   return()
 endif()
 spilo_test(router_tests SOURCES routing_test.cpp router_settings_test.cpp proxy_test.cpp verdict_test.cpp
-  LIBS spilo_router_protocol spilo::core LABELS unit)
+  stream_test.cpp
+  LIBS spilo_router_proxy spilo::core LABELS unit)
 
 function(spilo_router_story name)
   add_test(NAME router_${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/story.sh $<TARGET_FILE_DIR:spilod> etcd ${ARGN})
