@@ -180,7 +180,7 @@ def idle() -> None:
     for start in router, pgbouncer:
         with start(True) as target:
             alone, memory = cpu_in_a_minute(target), target.kibibytes()
-            script = "SELECT repeat('x', 1500);\n\\sleep 3600 s"
+            script = "SELECT repeat('x', 1500);\n\\sleep 1000 s"
             with background(target.pgbench(script, "-c", OPTIONS.sessions, "-t", 1)):
                 wait_until(lambda: count_sessions(port, "query ~ 'repeat'") == OPTIONS.sessions)
                 time.sleep(5)
