@@ -254,6 +254,18 @@ TEST_CASE("proxy: only the right password passes") {
   }
 }
 
+TEST_CASE("proxy: cached keys serve only the same password, salt and iterations") {
+  KeyCache cache;
+  cache.keep({"pass", "word", 12}, {"client", "server"});
+  CHECK(cache.find({"pass", "word", 12}).value().client == "client");
+  for (const auto& other : {Derivation{"Pass", "word", 12},
+                            Derivation{"pass", "Word", 12},
+                            Derivation{"pass", "word", 13},
+                            Derivation{"passw", "ord", 12},
+                            Derivation{"pass", "word1", 2}})
+    CHECK(!cache.find(other));
+}
+
 TEST_CASE("proxy: the timeouts of a URI for libpq do not reach the server") {
   const auto passed = [](const std::string& name) {
     const auto body = int32(protocol_3_0) + "user\0app\0"s + zero_ended(name) + "2\0\0"s;
@@ -357,6 +369,39 @@ struct Fuzzer {
   const std::size_t seed = variable("SEED", 1), rounds = variable("ROUNDS", 1000);
   std::mt19937_64 chance{seed};
 };
+
+TEST_CASE_FIXTURE(Fuzzer, "proxy: a run of rows has the effect of its single messages") {
+  std::size_t longest_run = 0;
+  for (std::size_t round = 0; round < rounds; ++round) {
+    std::string bytes;
+    for (auto count = below(40); count > 0; --count)
+      bytes += message("DDDDddCT"[below(8)], std::string(below(below(9) ? 9 : 30'000), 'D'));
+    bytes = damaged(bytes.substr(0, below(bytes.size() + 1)));
+
+    const auto effect = [&](std::string_view rows) {
+      Talk talk;
+      talk.client(talk.execute + talk.execute + talk.sync);
+      SessionState state;
+      Framer framer;
+      std::string unread = bytes, taken;
+      const auto take = [&](const Piece& piece) {
+        if (!state.take(piece)) talk.conversation.from_server(piece);
+        taken += piece.raw;
+        longest_run = std::max(longest_run, piece.messages);
+        return true;
+      };
+      try {
+        consume(framer, unread, buffer_size, take, rows);
+      } catch (const Refusal&) {
+        taken += '!';
+      }
+      const auto& known = talk.conversation;
+      return std::tuple(taken, unread, state.answers(), known.awaited(), known.within_answer());
+    };
+    REQUIRE((effect("") == effect(rows_of_server)));
+  }
+  CHECK(longest_run > 3);
+}
 
 TEST_CASE_FIXTURE(Fuzzer, "proxy: any bytes are relayed unchanged, or refused") {
   for (std::size_t round = 0; round < rounds; ++round) {
