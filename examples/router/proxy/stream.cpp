@@ -23,7 +23,8 @@ constexpr std::size_t longest_read = 64 << 10;
 constexpr std::size_t cost_of_read = 2 << 10, cost_of_write = 8 << 10;
 // Less work is not worth waking a thread.
 constexpr std::size_t least_share = 64 << 10;
-const std::size_t cores = std::max(std::thread::hardware_concurrency(), 1U);
+// The count ignores a container's limits, and one thread can't feed more helpers anyway.
+const std::size_t cores = std::clamp(std::thread::hardware_concurrency(), 1U, 8U);
 
 bool would_block() {
   return errno == EAGAIN || errno == EINTR;
