@@ -6,6 +6,7 @@
 #include <openssl/rand.h>
 
 #include "core/base64.hpp"
+#include "pg/base/scram.hpp"
 #include "proxy/wire.hpp"
 #include "system.hpp"
 
@@ -77,17 +78,9 @@ std::string md5_response(std::string_view secret, std::string_view salt) {
 }
 
 ScramKeys scram_keys(std::string_view password, std::string_view salt, int iterations) {
-  std::string salted(key_size, '\0');
-  if (PKCS5_PBKDF2_HMAC(password.data(),
-                        static_cast<int>(password.size()),
-                        octets(salt),
-                        static_cast<int>(salt.size()),
-                        iterations,
-                        EVP_sha256(),
-                        key_size,
-                        room_in(salted)) != 1)
-    fail("OpenSSL refuses PBKDF2");
-  return {hmac(salted, "Client Key"), hmac(salted, "Server Key")};
+  auto keys = spilo::pg::scram_keys(password, salt, iterations);
+  if (!keys) fail("OpenSSL refuses PBKDF2");
+  return {std::move(keys->client_key), std::move(keys->server_key)};
 }
 
 std::string KeyCache::name_of(const Derivation& derivation) const {
