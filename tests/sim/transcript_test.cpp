@@ -121,6 +121,7 @@ TEST_CASE("transcript: a switchover") {
 TEST_CASE("transcript: a lost machine") {
   Story story("lost_machine.txt");
   story.explain();
+  isolate(story, 0);  // no kernel is left to refuse connections
   story.kill_host(0);
   story.until([&] { return !story.is_locked(); });
   story.explain();
@@ -129,6 +130,7 @@ TEST_CASE("transcript: a lost machine") {
   story.until_commits();
   story.world().run_for(5s);
   story.explain();
+  story.heal();
   story.start_agent(0);
   REQUIRE(story.run_until_healthy(1min));
   story.world().run_for(5s);
