@@ -6,6 +6,7 @@
 #include <functional>
 #include <stdexcept>
 
+#include "common/library/config.hpp"
 #include "common/library/control.hpp"
 #include "common/system/process.hpp"
 #include "control/base/silent_caller.hpp"
@@ -15,9 +16,11 @@ namespace {
 
 namespace control = spilo::control;
 
-// The first agent creates the file of an SQLite store.
+// If the store is a file, the first agent creates it.
 bool has_store(const NodeBackups& node) {
-  const auto* file = node.config.document.find_path("sqlite.path");
+  const auto* kind = spilo::config::store_of(node.config.store);
+  if (kind == nullptr || !kind->is_file) return true;
+  const auto* file = node.config.document.find_path(node.config.store.own_section + ".path");
   return file == nullptr || std::filesystem::exists(file->scalar_text());
 }
 

@@ -278,8 +278,7 @@ void set_jobs(Draft& draft) {
 }
 
 std::string first_source(const Draft& draft, const std::string& section) {
-  if (section == "kubernetes" && draft.flag("DCS_ENABLE_KUBERNETES_API"))
-    return "DCS_ENABLE_KUBERNETES_API";
+  if (draft.store_switches.contains(section)) return draft.store_switches.at(section);
   const auto found = draft.out.sources.lower_bound(section + ".");
   return found == draft.out.sources.end() ? section : found->second;
 }

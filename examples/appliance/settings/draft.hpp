@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <string>
 #include <string_view>
 
@@ -59,6 +60,8 @@ class Draft {
   mutable Lookup lookup;
   const Facts& facts;
   Configuration out;
+  // By the section of a store: the variable that has switched this store on.
+  std::map<std::string, std::string> store_switches;
   // True if a variable of the agent could not be read. This error is already reported. The
   // variable's value is missing in the configuration, which must not be reported as a second error.
   bool incomplete = false;

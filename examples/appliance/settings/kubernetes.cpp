@@ -44,6 +44,7 @@ config::Environment with_pod_namespace(config::Environment environment) {
 
 void set_kubernetes(Draft& draft) {
   if (!draft.flag(kubernetes_switch)) return;
+  draft.store_switches["kubernetes"] = kubernetes_switch;
   if (draft.given("KUBERNETES_SERVICE_HOST") == nullptr)
     draft.error(kubernetes_switch,
                 "works only in a Pod, but KUBERNETES_SERVICE_HOST is not set; name another store, "

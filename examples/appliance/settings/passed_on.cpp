@@ -7,6 +7,7 @@
 
 #include "appliance/settings/steps.hpp"
 #include "appliance/settings/variables.hpp"
+#include "common/library/config.hpp"
 #include "config/sample.hpp"
 #include "config/yaml.hpp"
 #include "model/spelling.hpp"
@@ -69,6 +70,12 @@ std::string host_list(const std::string& text) {
   return out + "]";
 }
 
+// Returns true if the variables of this store only describe it, and do not choose it.
+bool variables_yield(std::string_view section) {
+  const auto* store = config::store_named(section);
+  return store != nullptr && store->variables_yield;
+}
+
 void add_document(Draft& draft, const std::string& name, const std::string& text) {
   const auto parsed = config::parse_yaml(text);
   if (!parsed) return draft.error(name, "is not YAML: " + parsed.error().detail());
@@ -87,7 +94,7 @@ void set_store(Draft& draft) {
   const auto sections = config::store_sections(json::Value::object());
   for (const auto& [name, text] : draft.environment) {
     const auto prefix = name.substr(0, name.find('_'));
-    if (prefix == "KUBERNETES") continue;  // these variables do not choose the store
+    if (variables_yield(lower_case(prefix))) continue;
     if (std::ranges::count(sections, lower_case(prefix)) == 0 || prefix == name || text.empty() ||
         is_service_link(name, text))
       continue;
@@ -109,14 +116,16 @@ void set_agent_variables(Draft& draft) {
         find_variable(name) == nullptr && name != "SPILO_PROVIDER" && name != "SPILO_GUARD_PATH")
       ours.emplace(name, text);
   // Manifests of Pods set these variables even if the cluster uses another store.
-  if (draft.find("kubernetes") == nullptr)
-    std::erase_if(ours, [&](const auto& one) {
-      const auto& name = one.first;
-      if (!name.starts_with("PATRONI_KUBERNETES_") && !name.starts_with("SPILO_KUBERNETES_"))
-        return false;
-      draft.warning(name, "has no effect, because Kubernetes is not the store");
-      return true;
-    });
+  std::erase_if(ours, [&](const auto& one) {
+    const std::string rest = one.first.substr(one.first.find('_') + 1);
+    const auto section = lower_case(rest.substr(0, rest.find('_')));
+    if (!variables_yield(section) || draft.find(section) != nullptr) return false;
+    draft.warning(
+        one.first,
+        fmt::format(
+            "has no effect, because {}{} is not the store", rest.front(), section.substr(1)));
+    return true;
+  });
   add_variables(draft, ours, {});
 }
 
