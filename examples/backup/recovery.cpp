@@ -196,9 +196,7 @@ std::string Recovery::program(const std::string& name) const {
 
 Outcome Recovery::run_watched(const Words& command) {
   const spilo::FileDescriptor output(::memfd_create("output", MFD_CLOEXEC));
-  Launch how;
-  how.output = output.get();
-  how.ends_with_parent = true;
+  Launch how{.output = output.get(), .ends_with_parent = true};
   // A role's own settings must not limit a session, and no event trigger may run.
   how.environment["PGOPTIONS"] =
       spilo::without_timeouts(data_major(data_dir())) +
@@ -373,10 +371,7 @@ Words Recovery::server_command() const {
 void Recovery::start_server() {
   const spilo::FileDescriptor log(
       ::open(log_file().c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
-  Launch how;
-  how.output = log.get();
-  how.ends_with_parent = true;
-  server_ = start_process(server_command(), how);
+  server_ = start_process(server_command(), {.output = log.get(), .ends_with_parent = true});
   if (server_ < 0) throw std::runtime_error("PostgreSQL can't be started: no process is left");
 }
 

@@ -1,6 +1,7 @@
 #include "setup/directory.hpp"
 
 #include <fcntl.h>
+#include <fmt/chrono.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 
@@ -62,8 +63,7 @@ std::string with_backslashes(std::string_view text, std::string_view special) {
 
 std::string day_after(int days) {
   const std::time_t end = std::time(nullptr) + std::time_t{days} * 86400;
-  const auto* day = std::gmtime(&end);
-  return fmt::format("{}-{:02}-{:02}", day->tm_year + 1900, day->tm_mon + 1, day->tm_mday);
+  return fmt::format("{:%Y-%m-%d}", fmt::gmtime(end));
 }
 
 void refuse_edits(const std::string& root, const FilePlan& plan) {

@@ -4,6 +4,8 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <boost/algorithm/string/erase.hpp>
+#include <boost/algorithm/string/replace.hpp>
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
@@ -109,9 +111,7 @@ Rehearsal::Rehearsal(const Bundle& bundle) {
   for (auto file : bundle.files) {
     if (!file.path.starts_with(std::string(node_directory) + '/')) continue;
     for (const std::string path : {node_ca, node_certificate})
-      for (auto at = file.content.find(path); at != std::string::npos;
-           at = file.content.find(path, at + root_.size() + 1))
-        file.content.insert(at, root_);
+      boost::replace_all(file.content, path, root_ + path);
     put_file(root_, file);
   }
 }
@@ -122,8 +122,7 @@ Rehearsal::~Rehearsal() {
 }
 
 std::string Rehearsal::with_final_paths(std::string text) const {
-  for (auto at = text.find(root_); at != text.npos; at = text.find(root_))
-    text.erase(at, root_.size());
+  boost::erase_all(text, root_);
   return text;
 }
 

@@ -13,8 +13,6 @@
 namespace setup {
 namespace {
 
-using Digest = std::array<unsigned char, SHA256_DIGEST_LENGTH>;
-
 constexpr std::pair<const char*, std::string Passwords::*> password_keys[] = {
     {"superuser", &Passwords::superuser},
     {"replication", &Passwords::replication},
@@ -23,18 +21,10 @@ constexpr std::pair<const char*, std::string Passwords::*> password_keys[] = {
     {"application", &Passwords::application},
     {"proxy", &Passwords::proxy}};
 
-const unsigned char* bytes_of(std::string_view text) {
-  return reinterpret_cast<const unsigned char*>(text.data());
-}
-
-std::string raw(const Digest& digest) {
-  return {digest.begin(), digest.end()};
-}
-
-Digest sha256(std::string_view data) {
-  Digest out{};
-  ::SHA256(bytes_of(data), data.size(), out.data());
-  return out;
+std::string sha256(std::string_view data) {
+  std::array<unsigned char, SHA256_DIGEST_LENGTH> out{};
+  ::SHA256(reinterpret_cast<const unsigned char*>(data.data()), data.size(), out.data());
+  return {out.begin(), out.end()};
 }
 
 }  // namespace
@@ -91,19 +81,21 @@ void begin_rotation(Passwords& passwords) {
 std::string scram_secret(const std::string& password, const std::string& salt_source) {
   constexpr int iterations = 4096;
   constexpr int salt_size = 16;
-  const auto salt = raw(sha256(salt_source)).substr(0, salt_size);
+  const auto salt = sha256(salt_source).substr(0, salt_size);
   const auto keys = spilo::pg::scram_keys(password, salt, iterations);
   if (!keys) fail("OpenSSL can't hash a password");
 
   return fmt::format("SCRAM-SHA-256${}:{}${}:{}",
                      iterations,
                      spilo::base64(salt),
-                     spilo::base64(raw(sha256(keys->client_key))),
+                     spilo::base64(sha256(keys->client_key)),
                      spilo::base64(keys->server_key));
 }
 
 std::string sha256_text(std::string_view data) {
-  return fmt::format("{:02x}", fmt::join(sha256(data), ""));
+  const auto digest = sha256(data);
+  return fmt::format("{:02x}",
+                     fmt::join(std::vector<unsigned char>(digest.begin(), digest.end()), ""));
 }
 
 }  // namespace setup

@@ -19,10 +19,12 @@
 #include <sstream>
 
 #include "config/yaml.hpp"
+#include "model/shell_word.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/host_programs.hpp"
 #include "os/read_file.hpp"
 #include "os/replace_file.hpp"
+#include "spilo/config/config.hpp"
 
 namespace setup {
 namespace {
@@ -155,7 +157,7 @@ bool is_ipv6(std::string_view address) {
 }
 
 std::string with_port(const std::string& address, int port) {
-  return fmt::format("{}:{}", is_ipv6(address) ? '[' + address + ']' : address, port);
+  return spilo::config::to_text(spilo::config::Address{address, port});
 }
 
 int listen_error(const std::string& address, int port) {
@@ -227,11 +229,7 @@ std::string shell_word(const std::string& word) {
   const auto is_plain = [](unsigned char c) {
     return std::isalnum(c) != 0 || std::string_view("/._-").find(char(c)) != std::string::npos;
   };
-  if (std::ranges::all_of(word, is_plain)) return word;
-
-  std::string out = "'";
-  for (const char c : word) out += c == '\'' ? "'\\''" : std::string(1, c);
-  return out + "'";
+  return std::ranges::all_of(word, is_plain) ? word : spilo::shell_word(word);
 }
 
 }  // namespace setup

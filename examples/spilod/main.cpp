@@ -29,6 +29,7 @@
 #include "common/system/memory.hpp"
 #include "config/node_options.hpp"
 #include "config/yaml.hpp"
+#include "front/environment.hpp"
 #include "generated_config.hpp"
 #include "init.hpp"
 #include "node/systemd.hpp"
@@ -40,8 +41,6 @@
 #include "spilo/node/node.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "spilo/version.hpp"
-
-extern char** environ;
 
 namespace {
 
@@ -58,20 +57,10 @@ struct Arguments {
   pid_t reload = 0;
 };
 
-config::Environment read_environment() {
-  config::Environment out;
-  for (char** entry = environ; *entry != nullptr; ++entry) {
-    const std::string text(*entry);
-    if (const auto at = text.find('='); at != std::string::npos)
-      out.emplace(text.substr(0, at), text.substr(at + 1));
-  }
-  return out;
-}
-
 // Reads the environment, and removes our own variables from it. So the programs that we start do
 // not see our secrets. Also removes variables that would lead our own connections elsewhere.
 config::Environment capture_environment() {
-  auto out = read_environment();
+  auto out = front::environment();
   for (const auto& [name, value] : out) {
     const bool is_read_later = name == "SPILO_GUARD_PATH" || name == "SPILO_STORE_PATH";
     const bool is_ours = name.starts_with("PATRONI_") || name.starts_with("SPILO_");
@@ -86,9 +75,8 @@ void print_problems(const std::vector<config::Problem>& problems) {
 }
 
 bool has_errors(const std::vector<config::Problem>& problems) {
-  for (const auto& problem : problems)
-    if (problem.severity == config::Problem::Severity::error) return true;
-  return false;
+  return std::ranges::count(
+             problems, config::Problem::Severity::error, &config::Problem::severity) > 0;
 }
 
 // Writes problems of the configuration to the node's own log, where the node's operator looks for
@@ -212,10 +200,7 @@ class Daemon {
   // systemd that the process is ready.
   void settled(std::size_t n) {
     if (!std::exchange(starting_[n], char{0})) return;
-    if (all_settled()) started();
-  }
-
-  void started() {
+    if (!all_settled()) return;
     notifier_.ready();
     trim_soon();
   }
@@ -364,7 +349,7 @@ int main(int argc, char** argv) {
   const auto output = arguments.files.empty() ? "" : arguments.files.front();
   if (arguments.sample) return spilod::write_sample_config(output);
   if (arguments.generate)
-    return spilod::write_generated_config(output, arguments.dsn, read_environment());
+    return spilod::write_generated_config(output, arguments.dsn, front::environment());
   if (arguments.reload != 0) return request_reload(arguments, capture_environment());
   if (!arguments.validate) spilod::become_init_if_first();
   ::signal(SIGPIPE, SIG_IGN);

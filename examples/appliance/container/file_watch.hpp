@@ -4,17 +4,16 @@
 #include <string>
 #include <vector>
 
+#include "os/file_descriptor.hpp"
+
 namespace appliance {
 
 class FileWatch {
  public:
   FileWatch();
-  FileWatch(const FileWatch&) = delete;
-  FileWatch& operator=(const FileWatch&) = delete;
-  ~FileWatch();
 
   // Becomes readable after a change. It is -1 if the kernel allows no further watch.
-  int descriptor() const noexcept { return descriptor_; }
+  int descriptor() const noexcept { return descriptor_.get(); }
   // Watches files, which need not exist. Call it again after each change, because a directory may
   // have been replaced. Returns true if something was not watched before, and so may have changed.
   bool add(const std::vector<std::string>& files);
@@ -22,7 +21,7 @@ class FileWatch {
   bool take_changes() const;
 
  private:
-  int descriptor_;
+  spilo::FileDescriptor descriptor_;
   int newest_ = 0;  // the kernel gives each new watch a higher number
 };
 

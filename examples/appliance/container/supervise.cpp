@@ -21,6 +21,7 @@
 
 #include "common/system/log.hpp"
 #include "common/system/process.hpp"
+#include "os/file_descriptor.hpp"
 
 namespace appliance {
 namespace {
@@ -38,14 +39,6 @@ class Follower {
       inode_ = info.st_ino;
     }
   }
-  Follower(Follower&& other) noexcept
-      : path_(std::move(other.path_)),
-        json_(other.json_),
-        fd_(std::exchange(other.fd_, -1)),
-        inode_(other.inode_),
-        at_(other.at_) {}
-  Follower& operator=(Follower&&) = delete;
-  ~Follower() { close(); }
 
   // Copies at most PIPE_BUF bytes. If poll() says that a pipe is writable, a write of this size
   // does not block. Returns true if there might be more to copy.
@@ -53,15 +46,15 @@ class Follower {
     struct stat info {};
     if (::stat(path_.c_str(), &info) != 0) return false;
     if (info.st_ino != inode_) {
-      close();
+      fd_.reset();
       inode_ = info.st_ino;
       at_ = 0;
     }
     if (info.st_size < at_) at_ = 0;
     if (info.st_size == at_) return false;
-    if (fd_ < 0) fd_ = ::open(path_.c_str(), O_RDONLY | O_CLOEXEC);
+    if (!fd_) fd_.reset(::open(path_.c_str(), O_RDONLY | O_CLOEXEC));
     std::array<char, PIPE_BUF> block{};
-    const auto n = ::pread(fd_, block.data(), block.size(), at_);
+    const auto n = ::pread(fd_.get(), block.data(), block.size(), at_);
     if (n <= 0) return false;
     if (json_) return copy_as_json({block.data(), static_cast<std::size_t>(n)});
     // Copy only whole lines, so that they do not mix with lines of the agent.
@@ -95,14 +88,9 @@ class Follower {
     return true;
   }
 
-  void close() {
-    if (fd_ >= 0) ::close(fd_);
-    fd_ = -1;
-  }
-
   std::string path_;
   bool json_;
-  int fd_ = -1;
+  spilo::FileDescriptor fd_;
   ino_t inode_ = 0;
   off_t at_ = 0;
 };

@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "common/library/config.hpp"
+
 namespace appliance {
 
 using namespace spilo;
@@ -97,15 +99,8 @@ void Draft::merge(const json::Value& from, const Source& source) {
 }
 
 void Draft::set(std::string_view key, json::Value value, const std::string& source) {
-  auto nested = std::move(value);
-  for (;;) {
-    const auto dot = key.rfind('.');
-    auto outer = json::Value::object();
-    outer.set(std::string(dot == key.npos ? key : key.substr(dot + 1)), std::move(nested));
-    nested = std::move(outer);
-    if (dot == key.npos) break;
-    key = key.substr(0, dot);
-  }
+  json::Value nested;
+  config::set_path(nested, key, std::move(value));
   merge(nested, [&](const std::string&) { return source; });
 }
 

@@ -5,6 +5,7 @@
 #include <regex>
 #include <utility>
 
+#include "core/trimmed.hpp"
 #include "os/distribution.hpp"
 
 namespace appliance {
@@ -151,9 +152,7 @@ void set_bucket_and_path(RepositoryOptions& options, std::string_view address) {
 }
 
 std::string without_slashes(std::string_view text) {
-  while (text.ends_with('/')) text.remove_suffix(1);
-  while (text.starts_with('/')) text.remove_prefix(1);
-  return std::string(text);
+  return std::string(spilo::trimmed(text, "/"));
 }
 
 S3Service s3_service(const RepositoryOptions& options) {

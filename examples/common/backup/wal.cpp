@@ -91,9 +91,7 @@ class Answers {
 };
 
 pid_t start_tool(const Words& command) {
-  Launch how;
-  how.ends_with_parent = true;
-  return start_process(command, how);
+  return start_process(command, {.ends_with_parent = true});
 }
 
 Words archive_get(const WalRequest& request) {
@@ -146,9 +144,7 @@ int push_wal(const std::string& config, const fs::path& path, const WalLimits& l
     command.emplace_back("--no-archive-async");
   const auto deadline = Clock::now() + limits.preparation;
   for (;;) {
-    Launch how;
-    how.ends_with_parent = true;
-    how.output = ::memfd_create("output", MFD_CLOEXEC);
+    const Launch how{.output = ::memfd_create("output", MFD_CLOEXEC), .ends_with_parent = true};
     const pid_t child = start_process(command, how);
     const auto status = child > 0 ? wait_for(child, 24h) : std::nullopt;
     const auto output = read_text(fmt::format("/proc/self/fd/{}", how.output));

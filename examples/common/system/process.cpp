@@ -14,6 +14,10 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "front/environment.hpp"
+#include "os/file_descriptor.hpp"
+#include "os/spawn.hpp"
+
 namespace appliance {
 namespace {
 
@@ -28,9 +32,8 @@ milliseconds left_until(Clock::time_point deadline) {
 }  // namespace
 
 void become(const Words& command) {
-  std::vector<char*> words;
-  for (const auto& word : command) words.push_back(const_cast<char*>(word.c_str()));
-  words.push_back(nullptr);
+  auto texts = command;
+  const auto words = spilo::null_terminated(texts);
   std::fflush(stdout);
   ::execvp(words[0], words.data());
   std::printf("%s: %s: %s\n", program_invocation_short_name, words[0], std::strerror(errno));
@@ -62,21 +65,19 @@ pid_t start_process(const Words& command, const Launch& how) {
 
 std::optional<int> wait_for(pid_t child, milliseconds longest) {
   const auto deadline = Clock::now() + longest;
-  pollfd end{static_cast<int>(::syscall(SYS_pidfd_open, child, 0)), POLLIN, 0};
-  std::optional<int> out;
-  while (!out) {
+  const spilo::FileDescriptor process(static_cast<int>(::syscall(SYS_pidfd_open, child, 0)));
+  pollfd end{process.get(), POLLIN, 0};
+  for (;;) {
     int status = 0;
     const pid_t ended = ::waitpid(child, &status, WNOHANG);
-    if (ended == child) out = status;
-    if (ended < 0 && errno != EINTR) out = -1;
-    if (out || Clock::now() >= deadline) break;
+    if (ended == child) return status;
+    if (ended < 0 && errno != EINTR) return -1;
+    if (Clock::now() >= deadline) return {};
     // In some containers pidfd_open() is forbidden. Then check every 10 ms whether the child has
     // ended.
     const auto pause = end.fd >= 0 ? left_until(deadline) : std::min(left_until(deadline), 10ms);
     ::poll(&end, 1, static_cast<int>(pause.count()) + 1);
   }
-  if (end.fd >= 0) ::close(end.fd);
-  return out;
 }
 
 std::string one_line(std::string_view text) {
@@ -113,11 +114,8 @@ Outcome run(const Words& command, milliseconds limit, std::string_view input) {
     ::close(from[1]);
     return out;
   }
-  Launch how;
-  how.input = to[0];
-  how.output = from[1];
-  how.own_session = true;
-  how.ends_with_parent = true;
+  const Launch how{
+      .input = to[0], .output = from[1], .own_session = true, .ends_with_parent = true};
   const auto deadline = Clock::now() + limit;
   const pid_t pid = start_process(command, how);
   ::close(from[1]);
@@ -152,13 +150,7 @@ Outcome run(const Words& command, milliseconds limit, std::string_view input) {
 }
 
 std::map<std::string, std::string> read_environment() {
-  std::map<std::string, std::string> out;
-  for (char** entry = environ; *entry != nullptr; ++entry) {
-    const std::string text(*entry);
-    if (const auto at = text.find('='); at != text.npos)
-      out.emplace(text.substr(0, at), text.substr(at + 1));
-  }
-  return out;
+  return spilo::front::environment();
 }
 
 }  // namespace appliance
