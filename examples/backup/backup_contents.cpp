@@ -1,8 +1,7 @@
 #include "backup/backup_contents.hpp"
 
-#include <stdexcept>
-
 #include "common/backup/tools.hpp"
+#include "common/system/failure.hpp"
 
 namespace appliance {
 
@@ -11,7 +10,7 @@ BackupContents::BackupContents(const std::string& config, const Backup& backup) 
                          std::chrono::minutes(2));
   const auto parsed = spilo::json::parse(about.last_line());
   if (!about.ok() || !parsed || !parsed->is_array())
-    throw std::runtime_error("the repository does not answer: " + about.words());
+    fail("the repository does not answer: {}", about.words());
 
   const auto items = [](const spilo::json::Value* list) {
     return list != nullptr && list->is_array() ? *list->as_array() : spilo::json::Array();

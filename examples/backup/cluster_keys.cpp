@@ -4,10 +4,10 @@
 
 #include <filesystem>
 #include <functional>
-#include <stdexcept>
 
 #include "common/library/config.hpp"
 #include "common/library/control.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/process.hpp"
 #include "control/base/silent_caller.hpp"
 
@@ -32,7 +32,7 @@ void with_cluster(const std::string& file, const std::function<void(control::Clu
     control::Cluster cluster(caller, control::read_settings(sources, read_environment()), {});
     work(cluster);
   } catch (const control::Stop& stop) {
-    throw std::runtime_error(one_line(stop.message() + stop.advice()));
+    fail("{}", one_line(stop.message() + stop.advice()));
   }
 }
 
@@ -63,10 +63,10 @@ void require_no_member(const spilo::ClusterView& view) {
     running.push_back(*kept);
 
   if (running.empty() && !view.leader) return;
-  throw std::runtime_error(fmt::format(
+  fail(
       "these members run: {}. Stop their agents, the leader last. The key of a lost member expires "
       "after `ttl`",
-      running.empty() ? control::holder(view) : control::names_of(running)));
+      running.empty() ? control::holder(view) : control::names_of(running));
 }
 
 }  // namespace appliance

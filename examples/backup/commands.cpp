@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <stdexcept>
 #include <utility>
 
 #include "backup/node_backups.hpp"
@@ -14,6 +13,7 @@
 #include "common/backup/repository_id.hpp"
 #include "common/backup/server_state.hpp"
 #include "common/backup/tools.hpp"
+#include "common/system/failure.hpp"
 #include "spilo/core/json.hpp"
 
 namespace appliance {
@@ -25,19 +25,15 @@ using namespace std::chrono_literals;
 std::string service_conf(const Backups& plan) {
   const auto file = own_conf(plan.server.run_dir);
   if (::access(file.c_str(), R_OK) != 0)
-    throw std::runtime_error(file +
-                             " can't be read; start the service spilo-backup of this node first");
+    fail("{} can't be read; start the service spilo-backup of this node first", file);
   return file;
 }
 
 // Needs no service and writes no file, so it also works on a machine that only has a node's file.
 std::vector<Backup> all_backups(const Backups& plan) {
-  auto catalog = read_catalog(ConfInMemory(plan).path(), plan.names[BackupField::passphrase]);
-  if (!catalog) throw std::runtime_error(plan.own.address + " " + catalog.error().detail());
-
-  auto out = std::move(catalog->earlier);
-  out.insert(out.end(), catalog->backups.begin(), catalog->backups.end());
-  return out;
+  return catalog_of(
+             ConfInMemory(plan).path(), plan.own.address, plan.names[BackupField::passphrase])
+      .all();
 }
 
 std::string errors_of(const Backup& backup) {
@@ -62,24 +58,21 @@ void print_backups(const std::vector<Backup>& backups) {
 // ---- a backup by hand
 
 void require_leader(const Server& server) {
-  const auto state = ask_server(server);
-  if (!state) throw std::runtime_error("PostgreSQL does not answer: " + state.error().detail());
+  const auto state = or_throw(ask_server(server), "PostgreSQL does not answer: ");
   // A primary can make a backup while no node has the lock, for example during a pause.
   const auto leader = leader_of(server).value_or("");
-  if (!state->primary || (!leader.empty() && leader != server.name))
-    throw std::runtime_error(
-        server.name +
-        " does not lead; run this command on the leader, which `spiloctl list` shows");
-  if (!state->archives) throw std::runtime_error(archiving_is_off);
+  if (!state.primary || (!leader.empty() && leader != server.name))
+    fail("{} does not lead; run this command on the leader, which `spiloctl list` shows",
+         server.name);
+  if (!state.archives) fail("{}", archiving_is_off);
 }
 
 void require_own_repository(const Backups& plan) {
   const auto expected = saved_repository_id(plan.server.data_dir);
   if (expected.empty()) return;
-  const auto found = read_repository_id(own_conf(plan.server.run_dir));
-  if (!found)
-    throw std::runtime_error(plan.own.address + " can't be read: " + found.error().detail());
-  if (*found != expected) throw std::runtime_error(foreign_repository_problem(plan));
+  const auto found = or_throw(read_repository_id(own_conf(plan.server.run_dir)),
+                              plan.own.address + " can't be read: ");
+  if (found != expected) fail("{}", foreign_repository_problem(plan));
 }
 
 // Cancels the command when this node stops leading.
@@ -88,8 +81,7 @@ Outcome run_while_leading(const Server& server, const Words& words) {
   for (;;) {
     if (auto outcome = command.wait(2s)) return std::move(*outcome);
     if (has_stopped_leading(server.name, server, ask_server(server)))
-      throw std::runtime_error(server.name +
-                               " has stopped leading; run this command again on the leader");
+      fail("{} has stopped leading; run this command again on the leader", server.name);
   }
 }
 
@@ -102,7 +94,7 @@ void make_backup(const Backups& plan, const std::string& type, Words options = {
     const auto made = run_while_leading(plan.server, command);
     if (made.ok()) return fmt::print(stderr, "{}", made.output);
     require_leader(plan.server);  // pgBackRest's error does not tell that the server has stopped
-    if (!is_locked(made)) throw std::runtime_error("the backup failed: " + made.words());
+    if (!is_locked(made)) fail("the backup failed: {}", made.words());
     if (first) fmt::print(stderr, "waiting for the backup that is running\n");
     ::poll(nullptr, 0, 2000);
   }
@@ -110,15 +102,14 @@ void make_backup(const Backups& plan, const std::string& type, Words options = {
 
 // Prints the backup, and throws if it has errors.
 void check_backup(const Backups& plan, Backup backup) {
-  const auto found = inspect_backup(plan, backup);
-  if (!found) throw std::runtime_error(found.error().detail());
-  annotate_backup(plan, backup, *found);
-  backup.missing_file = found->missing_file;
+  const auto found = or_throw(inspect_backup(plan, backup));
+  annotate_backup(plan, backup, found);
+  backup.missing_file = found.missing_file;
   print_backups({backup});
 
   for (const auto& problem :
-       {missing_file_problem(backup, *found), damaged_page_problem(backup, *found)})
-    if (!problem.empty()) throw std::runtime_error(problem);
+       {missing_file_problem(backup, found), damaged_page_problem(backup, found)})
+    if (!problem.empty()) fail("{}", problem);
 }
 
 }  // namespace
@@ -144,21 +135,21 @@ void list_backups(const Backups& plan, bool as_json) {
 
 void back_up_now(const Backups& plan, const std::string& type) {
   make_backup(plan, type);
-  const auto catalog = read_catalog(service_conf(plan), plan.names[BackupField::passphrase]);
-  if (!catalog) throw std::runtime_error(plan.own.address + " " + catalog.error().detail());
-  if (catalog->backups.empty())
-    throw std::runtime_error(plan.own.address + " does not list the new backup; check its mount");
-  check_backup(plan, catalog->backups.back());
+  const auto catalog =
+      catalog_of(service_conf(plan), plan.own.address, plan.names[BackupField::passphrase]);
+  if (catalog.backups.empty())
+    fail("{} does not list the new backup; check its mount", plan.own.address);
+  check_backup(plan, catalog.backups.back());
   for (const int number : plan.further_repositories) {
     fmt::print("making the same backup in repo{}\n", number);
-    make_backup(plan, type, further_backup_options(number, *catalog));
+    make_backup(plan, type, further_backup_options(number, catalog));
   }
 
   // If this node can't do it now, the leader's service lets the old backups expire.
   if (!leads(plan.server)) return;
-  const auto expired = run_while_leading(plan.server, expire_command(plan, *catalog));
+  const auto expired = run_while_leading(plan.server, expire_command(plan, catalog));
   if (!expired.ok() && !is_locked(expired))
-    throw std::runtime_error("the backup is complete, but " + expiry_failure(plan, expired));
+    fail("the backup is complete, but {}", expiry_failure(plan, expired));
 }
 
 void become_pgbackrest(const Backups& plan, const Words& arguments) {
@@ -168,10 +159,9 @@ void become_pgbackrest(const Backups& plan, const Words& arguments) {
   if (name != arguments.end() && (*name == "backup" || *name == "expire"))
     if (const auto leader = leader_of(plan.server).value_or("");
         !leader.empty() && leader != plan.server.name)
-      throw std::runtime_error(fmt::format(
-          "run `{}` on the leader, {}: here it could delete a backup that is running there",
-          *name,
-          leader));
+      fail("run `{}` on the leader, {}: here it could delete a backup that is running there",
+           *name,
+           leader);
 
   Words command{"pgbackrest", "--config=" + service_conf(plan), fmt::format("--stanza={}", stanza)};
   command.insert(command.end(), arguments.begin(), arguments.end());

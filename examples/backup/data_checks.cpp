@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 
 #include <sstream>
-#include <stdexcept>
 
+#include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 
 namespace appliance {
@@ -51,7 +51,7 @@ class Databases {
            FROM pg_database WHERE datallowconn AND datconnlimit <> -2 AND {})",
         condition);
     const auto listed = run("postgres", query, "-0");
-    if (!listed.ok()) throw std::runtime_error("the restored server fails: " + listed.words());
+    if (!listed.ok()) fail("the restored server fails: {}", listed.words());
     Words out;
     std::istringstream names(rows());
     for (std::string name; std::getline(names, name, '\0');) out.push_back(name);
@@ -74,9 +74,7 @@ class Databases {
 }  // namespace
 
 void require_passed(const char* name, const Outcome& outcome) {
-  if (!outcome.ok())
-    throw std::runtime_error(
-        fmt::format("{} fails on the restored data: {}", name, outcome.words()));
+  if (!outcome.ok()) fail("{} fails on the restored data: {}", name, outcome.words());
 }
 
 void check_tables_and_indexes(Recovery& recovery, const std::string& directory) {

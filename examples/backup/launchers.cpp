@@ -11,10 +11,10 @@
 #include <cstddef>
 #include <cstring>
 #include <filesystem>
-#include <stdexcept>
 
 #include "backup/recovery.hpp"
 #include "common/library/config.hpp"
+#include "common/system/failure.hpp"
 #include "model/shell_word.hpp"
 #include "os/host_programs.hpp"
 
@@ -45,7 +45,7 @@ std::string write_launcher(const std::string& directory,
                   may_connect ? "" : guard,
                   spilo::shell_word(real.string())));
   if (::chmod(file.c_str(), 0700) != 0 || ::access(file.c_str(), X_OK) != 0)
-    throw std::runtime_error(file + " can't be run; choose a directory on a volume without noexec");
+    fail("{} can't be run; choose a directory on a volume without noexec", file);
   return out;
 }
 

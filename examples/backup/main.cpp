@@ -18,6 +18,7 @@
 #include "common/backup/restore.hpp"
 #include "common/backup/wal.hpp"
 #include "common/library/config.hpp"
+#include "common/system/failure.hpp"
 #include "os/host_programs.hpp"
 #include "pg/base/command.hpp"
 #include "spilo/version.hpp"
@@ -177,7 +178,7 @@ void perform(const CLI::App& command,
              const spilo::config::Environment& environment) {
   const auto& name = command.get_name();
   if (::geteuid() == 0 && name != "list")
-    throw std::runtime_error(
+    fail(
         "run this command as the user that owns the data directory, for example with `sudo -u "
         "postgres`");
   if (name == "discard") return discard_second_cluster(arguments.second.directory);

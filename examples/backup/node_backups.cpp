@@ -11,7 +11,6 @@
 #include <cstring>
 #include <filesystem>
 #include <set>
-#include <stdexcept>
 
 #include "common/backup/repository.hpp"
 #include "common/backup/settings.hpp"
@@ -19,6 +18,7 @@
 #include "common/library/config.hpp"
 #include "common/library/files.hpp"
 #include "common/library/server.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/lookup.hpp"
 #include "common/system/resources.hpp"
 #include "config/node_options.hpp"
@@ -67,8 +67,7 @@ class SectionReader {
     for (const char* key :
          {"region", "endpoint", "path_style", "username", "password", "token", "keyfile"})
       if (!read_.contains(key) && !text(key).empty())
-        throw std::runtime_error(
-            fmt::format("backup.{}: does not apply to this kind of repository; remove it", key));
+        fail("backup.{}: does not apply to this kind of repository; remove it", key);
     return out;
   }
 
@@ -82,7 +81,7 @@ class SectionReader {
     const auto given = text(key);
     const auto out = number_of(given);
     if (out || given.empty()) return out;
-    throw std::runtime_error(fmt::format("backup.{}: must be a number, but is \"{}\"", key, given));
+    fail("backup.{}: must be a number, but is \"{}\"", key, given);
   }
 
   RepositoryOptions repository() {
@@ -113,7 +112,7 @@ class SectionReader {
       out.storage = Storage::azure;
       out.azure = {text("username"), text("password"), text("token")};
     } else {
-      throw std::runtime_error(
+      fail(
           "backup.repository: must be an absolute path, s3://BUCKET, gs://BUCKET or "
           "azure://CONTAINER");
     }
@@ -173,7 +172,7 @@ Backups plan_for(const Config& config, const Server& server) {
 
   std::vector<std::string> lines;
   for (const auto& error : errors) lines.push_back(error.text(plan.names));
-  throw std::runtime_error(fmt::format("{}", fmt::join(lines, "\n")));
+  fail("{}", fmt::join(lines, "\n"));
 }
 
 }  // namespace
@@ -184,10 +183,9 @@ NodeBackups read_node(const std::string& file, const Environment& environment) {
     if (problem.severity == spilo::config::Problem::Severity::error ||
         problem.path.starts_with("backup"))
       fmt::print(stderr, "{}\n", to_text(problem));
-  if (!loaded.config) throw std::runtime_error("correct the errors above first");
+  if (!loaded.config) fail("correct the errors above first");
   if (backup_setting(*loaded.config, "repository").empty())
-    throw std::runtime_error(
-        file + " names no repository; add a line such as `backup: {repository: /mnt/backups}`");
+    fail("{} names no repository; add a line such as `backup: {{repository: /mnt/backups}}`", file);
 
   auto plan = plan_for(*loaded.config, server_of(*loaded.config, file));
   return {std::move(*loaded.config), std::move(plan), spilo::config::backup_program()};
@@ -236,18 +234,18 @@ std::string ConfInMemory::path() const {
 
 void require_repository(const NodeBackups& node) {
   if (spilo::find_executable("pgbackrest", spilo::own_search_path()).empty())
-    throw std::runtime_error("pgbackrest is not in the PATH; install the package pgbackrest");
+    fail("pgbackrest is not in the PATH; install the package pgbackrest");
   if (auto problem = tool_options_problem(node.plan, ConfInMemory(node.plan).path());
       !problem.empty())
-    throw std::runtime_error(problem);
+    fail("{}", problem);
 
   const auto place = backup_setting(node.config, "repository");
   if (place.starts_with('/') && ::access(place.c_str(), X_OK) != 0)
-    throw std::runtime_error(
-        fmt::format("backup.repository: {}: {}; mount a directory there that all nodes share, and "
-                    "give it to the user of PostgreSQL",
-                    place,
-                    std::strerror(errno)));
+    fail(
+        "backup.repository: {}: {}; mount a directory there that all nodes share, and "
+        "give it to the user of PostgreSQL",
+        place,
+        std::strerror(errno));
 }
 
 }  // namespace appliance

@@ -11,7 +11,6 @@
 #include <filesystem>
 #include <fstream>
 #include <map>
-#include <stdexcept>
 #include <utility>
 
 #include "common/backup/repository_id.hpp"
@@ -22,6 +21,7 @@
 #include "common/library/model.hpp"
 #include "common/library/server.hpp"
 #include "common/postgres/data_directory.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 #include "common/system/resources.hpp"
 #include "config/node_options.hpp"
@@ -136,13 +136,11 @@ std::string postgres_of(const spilo::pg::PgOptions& options, int major) {
     const auto number = said.find(") ");  // postgres (PostgreSQL) 15.4
     if (number != said.npos && std::atoi(said.c_str() + number + 2) == major) return file;
   }
-  throw std::runtime_error(fmt::format(
-      "this command needs PostgreSQL {}; install that version, or set postgresql.bin_dir", major));
+  fail("this command needs PostgreSQL {}; install that version, or set postgresql.bin_dir", major);
 }
 
 void write_or_throw(const std::string& file, const std::string& text) {
-  if (const auto written = spilo::pg::write_file(file, text, 0600); !written)
-    throw std::runtime_error(written.error().detail());
+  or_throw(spilo::pg::write_file(file, text, 0600));
 }
 
 Recovery::Recovery(const NodeBackups& node,
@@ -163,8 +161,7 @@ Recovery::Recovery(const NodeBackups& node,
   resolve_target(target, options_, directory_ + "/search");
   plan_ = plan_restore(options_);
   compare_repository();
-  if (!plan_.broken.empty() && use_ == Use::test)
-    throw std::runtime_error(plan_.broken + "; make a full backup");
+  if (!plan_.broken.empty() && use_ == Use::test) fail("{}; make a full backup", plan_.broken);
   if (!plan_.broken.empty()) fmt::print(stderr, "warning: {}\n", plan_.broken);
   bin_dir_ =
       fs::path(postgres_of(node.config.node->postgresql, std::stoi(plan_.route.backup.version)))
@@ -175,11 +172,11 @@ Recovery::Recovery(const NodeBackups& node,
 void Recovery::compare_repository() const {
   const auto expected = saved_repository_id(node_.plan.server.data_dir);
   if (expected.empty()) return;
-  const auto found = read_repository_id(options_.config);
-  if (!found) throw std::runtime_error("the repository can't be read: " + found.error().detail());
-  if (*found == expected) return;
+  const auto found =
+      or_throw(read_repository_id(options_.config), "the repository can't be read: ");
+  if (found == expected) return;
   const auto problem = options_.address + " is not the repository to which this cluster archives";
-  if (use_ == Use::test) throw std::runtime_error(problem + "; check its mount and its settings");
+  if (use_ == Use::test) fail("{}; check its mount and its settings", problem);
   fmt::print(stderr, "warning: {}\n", problem);
 }
 
@@ -223,7 +220,7 @@ Outcome Recovery::run_client(const std::string& name, Words arguments) {
 
 std::string Recovery::ask(const std::string& query) {
   const auto answer = run_client("psql", {"-XAtq", "-d", "postgres", "-c", query});
-  if (!answer.ok()) throw std::runtime_error("the restored server fails: " + answer.words());
+  if (!answer.ok()) fail("the restored server fails: {}", answer.words());
   return answer.last_line();
 }
 
@@ -235,11 +232,11 @@ void Recovery::protect_tablespaces() const {
       // A tablespace without a link is inside of the data directory.
       if (!contents_.tablespaces.contains(oid) &&
           fs::is_symlink(fs::path(directory) / "pg_tblspc" / oid))
-        throw std::runtime_error(fmt::format(
+        fail(
             "tablespace {} is newer than the backup {}, and its recovery would overwrite this "
             "node's files; make a new backup, or restore on a machine without data of this cluster",
             oid,
-            plan_.route.backup.label));
+            plan_.route.backup.label);
   };
   const auto& own = node_.plan.server.data_dir;
   refuse_newer(own);
@@ -287,16 +284,13 @@ void Recovery::copy_backup() {
   fmt::print("{}\n", restore_sentence(options_, plan_.route));
   const auto copied = run_watched(pgbackrest(options_.config, arguments));
   if (!copied.ok())
-    throw std::runtime_error(fmt::format(
-        "the backup {} can't be restored: {}", plan_.route.backup.label, copied.words()));
+    fail("the backup {} can't be restored: {}", plan_.route.backup.label, copied.words());
   prepare_wal();
 }
 
 // Begins to fetch the WAL, and finds the position at which the recovery ends.
 void Recovery::prepare_wal() {
-  const auto control = spilo::pg::read_control_file(data_dir());
-  if (!control) throw std::runtime_error(control.error().detail());
-  const auto size = control->wal_segment_size;
+  const auto size = or_throw(spilo::pg::read_control_file(data_dir())).wal_segment_size;
   const bool is_offline = plan_.route.backup.first_wal.empty();
   prefetch_.emplace(
       options_.config, is_offline ? Words() : segments_on(plan_.archive, plan_.route, size), size);
@@ -316,13 +310,12 @@ void Recovery::prepare_server() {
   if (target_.until_gap) write_or_throw(files.ends_at_gap, "");
 
   // The first value applies if the node keeps its configuration outside of the data directory.
-  const auto control = spilo::pg::read_control_file(data_dir());
-  if (!control) throw std::runtime_error(control.error().detail());
+  const auto control = or_throw(spilo::pg::read_control_file(data_dir()));
   const auto& base_name = node_.config.node->postgresql.config_base_name;
   write_or_throw(
       directory_ + "/recovery.conf",
       fmt::format("wal_log_hints = {}\n{}",
-                  control->wal_log_hints,
+                  control.wal_log_hints,
                   spilo::pg::conf_line("include_if_exists",
                                        fmt::format("{}/{}.conf", data_dir(), base_name))));
   raise_limits();
@@ -372,7 +365,7 @@ void Recovery::start_server() {
   const spilo::FileDescriptor log(
       ::open(log_file().c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
   server_ = start_process(server_command(), {.output = log.get(), .ends_with_parent = true});
-  if (server_ < 0) throw std::runtime_error("PostgreSQL can't be started: no process is left");
+  if (server_ < 0) fail("PostgreSQL can't be started: no process is left");
 }
 
 std::string Recovery::advice() const {
@@ -409,7 +402,7 @@ void Recovery::wait_for_promotion() {
     watch();
   }
   server_ = 0;
-  throw std::runtime_error(fmt::format("the recovery failed: {}. {}", log.cause(), advice()));
+  fail("the recovery failed: {}. {}", log.cause(), advice());
 }
 
 // DROP DATABASE first marks its database as invalid, and other sessions commit until it ends. An
@@ -418,11 +411,11 @@ void Recovery::check_invalid_databases() {
   const auto names =
       ask("SELECT string_agg(quote_ident(datname), ', ') FROM pg_database WHERE datconnlimit = -2");
   if (!names.empty() && !target_.allow_dropped)
-    throw std::runtime_error(fmt::format(
+    fail(
         "DROP DATABASE had already begun at the target for {}. To get such a database back, "
         "restore to a time before the start of that statement. To do without it, add "
         "--allow-dropped",
-        names));
+        names);
 }
 
 // A database that the backup lacks can be a copy of any other one, so its recovery needs them all.
@@ -445,11 +438,9 @@ void Recovery::keep_named_databases() {
           .value();
   for (const auto& name : target_.databases) {
     const auto oid = all.get_string(name);
-    if (oid.empty())
-      throw std::runtime_error(fmt::format("the database {} did not exist at the target", name));
+    if (oid.empty()) fail("the database {} did not exist at the target", name);
     if (!left_out_.empty() && (left_out_.contains(oid) || !contents_.databases.contains(oid)))
-      throw std::runtime_error(fmt::format(
-          "another database has got the name {} since the backup; leave out --database", name));
+      fail("another database has got the name {} since the backup; leave out --database", name);
   }
 
   for (const auto& [name, oid] : *all.as_object()) {
@@ -472,16 +463,15 @@ std::string Recovery::replay() {
 
   const auto begun = ask("SELECT pg_walfile_name(pg_current_wal_lsn())").substr(0, 8);
   const auto forks = parse_forks(read_text(fmt::format("{}/pg_wal/{}.history", data_dir(), begun)));
-  if (forks.empty()) throw std::runtime_error("the restored server has begun no new timeline");
+  if (forks.empty()) fail("the restored server has begun no new timeline");
   const auto& end = forks.back();
   // PostgreSQL also ends a recovery without an error at a record that is damaged.
   if (!options_.has_target() && !target_.until_gap &&
       !fs::exists(RecoveryFiles(options_.config).complete)) {
     const auto size = spilo::pg::read_control_file(data_dir()).value().wal_segment_size;
-    throw std::runtime_error(
-        fmt::format("the recovery failed: {} has a damaged record, before the archive ends. {}",
-                    name_of_segment(end.parent, end.lsn / size, size),
-                    advice()));
+    fail("the recovery failed: {} has a damaged record, before the archive ends. {}",
+         name_of_segment(end.parent, end.lsn / size, size),
+         advice());
   }
 
   if (!target_.databases.empty()) keep_named_databases();
@@ -503,11 +493,11 @@ void Recovery::stop() {
   server_ = 0;
   const auto control = spilo::pg::read_control_file(data_dir());
   if (!control || !control->shut_down())
-    throw std::runtime_error("the restored server did not shut down cleanly; see " + log_file());
+    fail("the restored server did not shut down cleanly; see {}", log_file());
   if (use_ == Use::test) return;
   // Unlike syncfs() before Linux 5.8, this reports a failed write. It includes pg_wal and tablespaces.
   if (const auto synced = run_program("initdb", {"--sync-only", "-D", data_dir()}); !synced.ok())
-    throw std::runtime_error("the restored data can't be written to disk: " + synced.words());
+    fail("the restored data can't be written to disk: {}", synced.words());
 }
 
 }  // namespace appliance

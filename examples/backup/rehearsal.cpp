@@ -2,10 +2,9 @@
 
 #include <fmt/format.h>
 
-#include <stdexcept>
-
 #include "backup/cluster_keys.hpp"
 #include "common/library/control.hpp"
+#include "common/system/failure.hpp"
 
 namespace appliance {
 
@@ -15,10 +14,10 @@ void rehearse_upgrade(const NodeBackups& node, const SecondCluster& second) {
   const pid_t command = start_process(
       {"spiloctl", "-c", file, "upgrade", "--to", std::to_string(copy.upgrade_to), "--force"});
   if (command < 0 || wait_for(command, std::chrono::hours(24 * 7)) != 0)
-    throw std::runtime_error(
-        fmt::format("the copy was not upgraded; the lines above say why. It stays for you to "
-                    "examine:\n{}",
-                    second_cluster_commands(node, copy)));
+    fail(
+        "the copy was not upgraded; the lines above say why. It stays for you to "
+        "examine:\n{}",
+        second_cluster_commands(node, copy));
 
   const auto record = spilo::upgrade::parse_record(read_cluster(file).upgrade);
   fmt::print(

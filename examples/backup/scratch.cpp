@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "common/library/files.hpp"
+#include "common/system/failure.hpp"
 
 namespace appliance {
 namespace {
@@ -27,7 +28,7 @@ Scratch::Scratch(std::string path) : path_(std::move(path)) {
   };
   if (::mkdir(path_.c_str(), 0700) != 0 && errno != EEXIST) throw failure("create");
   if (!is_at(path_) && !spilo::pg::names_in(path_).empty())
-    throw std::runtime_error(path_ + " has files that spilo-backup did not make; move them away");
+    fail("{} has files that spilo-backup did not make; move them away", path_);
   if (::chmod(path_.c_str(), 0700) != 0) throw failure("use");
 
   // All children inherit the lock. So it also tells whether those of a killed command have ended.
@@ -39,8 +40,7 @@ Scratch::Scratch(std::string path) : path_(std::move(path)) {
   while (::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0 && --tenths > 0) ::poll(nullptr, 0, 100);
   struct stat locked {};
   if (tenths == 0 || ::fstat(lock_.get(), &locked) != 0 || locked.st_nlink == 0)
-    throw std::runtime_error("another spilo-backup uses " + path_ +
-                             "; try again when it has ended");
+    fail("another spilo-backup uses {}; try again when it has ended", path_);
 }
 
 bool Scratch::is_at(const std::string& path) {

@@ -23,6 +23,7 @@
 #include "common/library/files.hpp"
 #include "common/library/server.hpp"
 #include "common/postgres/data_directory.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 #include "common/system/lookup.hpp"
 #include "config/node_options.hpp"
@@ -50,8 +51,7 @@ int unused_port(int port) {
   socklen_t size = sizeof address;
   auto* generic = reinterpret_cast<sockaddr*>(&address);
   if (::bind(socket.get(), generic, size) != 0 || ::getsockname(socket.get(), generic, &size) != 0)
-    throw std::runtime_error(
-        fmt::format("port {}: {}; choose another one with --port", port, std::strerror(errno)));
+    fail("port {}: {}; choose another one with --port", port, std::strerror(errno));
   return ntohs(address.sin_port);
 }
 
@@ -64,22 +64,22 @@ void check_request(const NodeBackups& node, const SecondCluster& second) {
     return std::isalnum(letter) || std::strchr("/._-", letter) != nullptr;
   };
   if (path.size() > 90 || !std::ranges::all_of(path, is_plain))
-    throw std::runtime_error(path + ": choose a path of at most 90 letters, digits and /._-");
+    fail("{}: choose a path of at most 90 letters, digits and /._-", path);
   if ((path + "/").starts_with(fs::weakly_canonical(node.plan.server.data_dir).string() + "/"))
-    throw std::runtime_error(path + ": choose a directory outside of the node's data_dir");
+    fail("{}: choose a directory outside of the node's data_dir", path);
 
   if (second.port == node.config.node->postgresql.port)
-    throw std::runtime_error("the node itself needs this port; choose another one with --port");
+    fail("the node itself needs this port; choose another one with --port");
   unused_port(second.port);
 }
 
 void make_directory(const std::string& path) {
   if (::mkdir(path.c_str(), 0700) != 0)
-    throw std::runtime_error(
-        fmt::format("can't create {}: {}; name a new directory, or remove an earlier restore with "
-                    "`spilo-backup discard`",
-                    path,
-                    std::strerror(errno)));
+    fail(
+        "can't create {}: {}; name a new directory, or remove an earlier restore with "
+        "`spilo-backup discard`",
+        path,
+        std::strerror(errno));
   write_or_throw(path + made_marker, "");
 }
 
@@ -119,8 +119,7 @@ std::string write_launchers(const NodeBackups& node,
                             const Recovery& recovery) {
   const int from = std::stoi(recovery.plan().route.backup.version), to = second.upgrade_to;
   if (to != 0 && to <= from)
-    throw std::runtime_error(
-        fmt::format("the backup belongs to PostgreSQL {}; choose a newer version", from));
+    fail("the backup belongs to PostgreSQL {}; choose a newer version", from);
   if (to != 0)
     write_launcher(second.directory, to, postgres_of(node.config.node->postgresql, to), false);
   return write_launcher(second.directory, from, recovery.program("postgres"), to == 0);
@@ -146,10 +145,9 @@ std::string recover_data(const NodeBackups& node, const SecondCluster& second) {
     fmt::print("{}\n", result);
     return bin_dir;
   } catch (const std::runtime_error& problem) {
-    throw std::runtime_error(
-        fmt::format("{}. Before another attempt, run `spilo-backup discard {}`",
-                    problem.what(),
-                    second.directory));
+    fail("{}. Before another attempt, run `spilo-backup discard {}`",
+         problem.what(),
+         second.directory);
   }
 }
 
@@ -281,7 +279,7 @@ pid_t start_agent(const std::string& directory) {
   const pid_t agent =
       start_process({"spilod", directory + "/node.yml"},
                     {.input = nothing.get(), .output = log.get(), .own_session = true});
-  if (agent < 0) throw std::runtime_error(fmt::format("fork: {}", std::strerror(errno)));
+  if (agent < 0) fail("fork: {}", std::strerror(errno));
   write_or_throw(directory + "/spilod.pid", std::to_string(agent));
   return agent;
 }
@@ -342,10 +340,10 @@ SecondCluster start_second_cluster(const NodeBackups& node, SecondCluster second
   forget_node_variables();
   if (!becomes_leader(directory, start_agent(directory))) {
     stop_agent(directory);
-    throw std::runtime_error(
-        fmt::format("the second cluster does not start, see {0}/data.log. Before another attempt, "
-                    "run `spilo-backup discard {0}`",
-                    directory));
+    fail(
+        "the second cluster does not start, see {0}/data.log. Before another attempt, "
+        "run `spilo-backup discard {0}`",
+        directory);
   }
   return second;
 }
@@ -362,15 +360,14 @@ std::string second_cluster_commands(const NodeBackups& node, const SecondCluster
 void discard_second_cluster(const std::string& directory) {
   const auto path = full_path(directory);
   if (!fs::exists(path + made_marker))
-    throw std::runtime_error(path + " was not made by `spilo-backup restore`, so it stays");
+    fail("{} was not made by `spilo-backup restore`, so it stays", path);
 
   stop_agent(path);
   std::error_code gone;
   for (const auto& data : {path + "/data", path + "/restored"}) {
     const auto server = first_line(data + "/postmaster.pid");
     if (fs::equivalent("/proc/" + server + "/cwd", data, gone))
-      throw std::runtime_error(fmt::format(
-          "PostgreSQL still runs in {} as process {}; stop it or its agent first", path, server));
+      fail("PostgreSQL still runs in {} as process {}; stop it or its agent first", path, server);
   }
   fs::remove_all(path);
 }

@@ -16,6 +16,7 @@
 #include "backup/verify.hpp"
 #include "backup/verify_schedule.hpp"
 #include "common/backup/backup_keeper.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 #include "common/system/log.hpp"
 #include "config/node_options.hpp"
@@ -32,10 +33,9 @@ void prepare_work_dir(const Backups& plan) {
   const int lock =
       ::open((directory + "/service.lock").c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
   if (lock >= 0 && ::lockf(lock, F_TLOCK, 0) != 0)
-    throw std::runtime_error("another `spilo-backup run` uses " + directory + "; stop it first");
+    fail("another `spilo-backup run` uses {}; stop it first", directory);
   if (lock < 0 || !write_private(own_conf(directory), plan.own.conf))
-    throw std::runtime_error(fmt::format(
-        "can't write to {}; create it for this user, or set backup.work_dir", directory));
+    fail("can't write to {}; create it for this user, or set backup.work_dir", directory);
 }
 
 // Adds a problem to the report that the agent publishes.
@@ -59,7 +59,7 @@ bool same_backups(const NodeBackups& a, const NodeBackups& b) {
 class ServiceProcess {
  public:
   explicit ServiceProcess(pid_t forked) : pid_(forked) {
-    if (pid_ < 0) throw std::runtime_error(fmt::format("fork: {}", std::strerror(errno)));
+    if (pid_ < 0) fail("fork: {}", std::strerror(errno));
   }
   ~ServiceProcess() {
     ::kill(pid_, SIGKILL);  // its children end with it

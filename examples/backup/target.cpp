@@ -4,10 +4,10 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <stdexcept>
 
 #include "backup/backup_contents.hpp"
 #include "common/backup/tools.hpp"
+#include "common/system/failure.hpp"
 #include "spilo/core/ids.hpp"
 
 namespace appliance {
@@ -26,8 +26,7 @@ void restore_skeleton(const std::string& config, const Backup& backup, const std
   std::filesystem::create_directory(place);
   if (const auto copied = run(pgbackrest(config, arguments), std::chrono::hours(24 * 7));
       !copied.ok())
-    throw std::runtime_error(
-        fmt::format("the backup {} can't be restored: {}", backup.label, copied.words()));
+    fail("the backup {} can't be restored: {}", backup.label, copied.words());
 }
 
 // Returns the start of the newest record that the target names, or 0.
@@ -62,10 +61,10 @@ std::uint64_t find_record(const RecoveryTarget& target,
     });
   }
   if (out == 0 && !gap.empty())
-    throw std::runtime_error(
-        fmt::format("the target is not found, and the archive has a gap: it lacks {}. Put that "
-                    "file back, or choose an earlier target",
-                    gap));
+    fail(
+        "the target is not found, and the archive has a gap: it lacks {}. Put that "
+        "file back, or choose an earlier target",
+        gap);
   return out;
 }
 
@@ -73,17 +72,15 @@ std::uint64_t find_record(const RecoveryTarget& target,
 
 void check_target(const RecoveryTarget& target) {
   const auto time = time_with_zone(target.time);
-  if (!target.time.empty() && !time)
-    throw std::runtime_error(fmt::format("--time {}", needs_time_zone));
+  if (!target.time.empty() && !time) fail("--time {}", needs_time_zone);
   if (time && *time > std::chrono::system_clock::now())
-    throw std::runtime_error(
-        "--time is in the future; check its zone, or leave it out for the end of the archive");
+    fail("--time is in the future; check its zone, or leave it out for the end of the archive");
   if (!target.lsn.empty() && to_int(spilo::parse_lsn(target.lsn).value_or(spilo::Lsn{})) == 0)
-    throw std::runtime_error("--lsn must be a position in the WAL, such as 0/3000148");
+    fail("--lsn must be a position in the WAL, such as 0/3000148");
   if (target.xid != 0 && static_cast<std::uint32_t>(target.xid) < 3)
-    throw std::runtime_error("--xid must be the ID of a user's transaction");
+    fail("--xid must be the ID of a user's transaction");
   if (target.exclusive && target.time.empty() && target.xid == 0)
-    throw std::runtime_error("--exclusive applies only to --time and --xid");
+    fail("--exclusive applies only to --time and --xid");
 }
 
 void resolve_target(const RecoveryTarget& target,
@@ -105,12 +102,12 @@ void resolve_target(const RecoveryTarget& target,
   const auto start = find_record(target, plan, segment_fetcher(options.config, scratch + "/data"));
   std::filesystem::remove_all(scratch);
   if (start == 0)
-    throw std::runtime_error(fmt::format(
+    fail(
         "the WAL that the backups of PostgreSQL {} reach along timeline {} lacks {}. If the target "
         "is before a rollback, add --timeline; if it is before an upgrade, add --major",
         plan.route.backup.version,
         plan.route.timeline,
-        wanted));
+        wanted);
   fmt::print("{} is at {}\n", wanted, spilo::to_text(spilo::Lsn{start}));
   options.lsn = target.xid == 0 || target.exclusive ? start : start + 1;
 }

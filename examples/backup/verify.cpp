@@ -20,6 +20,7 @@
 #include "backup/scratch.hpp"
 #include "common/library/files.hpp"
 #include "common/library/server.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 #include "common/system/resources.hpp"
 #include "pg/datadir/control_file.hpp"
@@ -89,14 +90,12 @@ void require_memory(std::int64_t needed_mib) {
 
 // Returns the control file of the restored data.
 spilo::pg::ControlData require_same_cluster(const NodeBackups& node, const Recovery& recovery) {
-  const auto restored = spilo::pg::read_control_file(recovery.data_dir());
-  if (!restored) throw std::runtime_error(restored.error().detail());
+  auto restored = or_throw(spilo::pg::read_control_file(recovery.data_dir()));
   const auto own = spilo::pg::read_control_file(node.plan.server.data_dir);
-  if (own && own->system_id != restored->system_id)
-    throw std::runtime_error(fmt::format(
-        "the newest backup in {} belongs to other data than those of this node; make a new backup",
-        node.plan.own.address));
-  return *restored;
+  if (own && own->system_id != restored.system_id)
+    fail("the newest backup in {} belongs to other data than those of this node; make a new backup",
+         node.plan.own.address);
+  return restored;
 }
 
 void restore_and_check(const NodeBackups& node, const std::string& directory) {
@@ -161,7 +160,7 @@ void verify_backup(const NodeBackups& node, Occasion occasion) {
     const bool is_verdict = dynamic_cast<const Unfinished*>(&problem) == nullptr;
     if (is_verdict || (occasion == Occasion::schedule && is_interrupted == 0))
       record_failed_verification(node, problem.what());
-    throw std::runtime_error(fmt::format("the backup is not verified: {}", problem.what()));
+    fail("the backup is not verified: {}", problem.what());
   }
   update_verification(node, [](spilo::Verification& record) {
     record.last = std::time(nullptr);

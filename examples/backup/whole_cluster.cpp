@@ -5,7 +5,6 @@
 #include <boost/asio/io_context.hpp>
 #include <filesystem>
 #include <iostream>
-#include <stdexcept>
 
 #include "backup/cluster_keys.hpp"
 #include "backup/scratch.hpp"
@@ -13,6 +12,7 @@
 #include "common/backup/repository_use.hpp"
 #include "common/library/server.hpp"
 #include "common/postgres/data_directory.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 #include "config/node_options.hpp"
 #include "guard/end_server.hpp"
@@ -27,12 +27,6 @@ namespace pg = spilo::pg;
 
 // Outlives an attempt that is interrupted after it has deleted the cluster's keys.
 constexpr const char* saved_config = "cluster-config.json";
-
-template <class T>
-T or_throw(spilo::Result<T> result) {
-  if (result.has_error()) throw std::runtime_error(result.error().detail());
-  return std::move(result).value();
-}
 
 json::Value object_in(const std::string& file) {
   auto parsed = json::parse(read_text(file));
@@ -95,14 +89,13 @@ class ClusterRestore {
   // Throws unless the cluster is stopped. Returns its configuration, or null if the store has none.
   json::Value stopped_cluster_config() const {
     if (spilo::guard::server_processes_exist(places_.data_dir().c_str()))
-      throw std::runtime_error(
-          fmt::format("PostgreSQL runs in {}; stop the agent on each node first, the leader last",
-                      places_.data_dir()));
+      fail("PostgreSQL runs in {}; stop the agent on each node first, the leader last",
+           places_.data_dir());
     const auto view = read_cluster(node_);
     require_no_member(view);
     if (!view.config) return {};
     if (view.config->pause)
-      throw std::runtime_error(
+      fail(
           "the cluster is paused, so PostgreSQL can run without its agent. Stop PostgreSQL on each "
           "node, and run `spiloctl edit-config --force -s pause=null`");
     return view.config->document;
@@ -116,7 +109,7 @@ class ClusterRestore {
         places_.data_dir());
     std::fflush(stdout);
     if (std::string answer; !std::getline(std::cin, answer) || answer != server_.scope)
-      throw std::runtime_error("nothing was changed; confirm with the cluster's name, or --force");
+      fail("nothing was changed; confirm with the cluster's name, or --force");
   }
 
   // Deletes an unfinished recovery, with the tablespaces and WAL that it has put elsewhere.
@@ -149,11 +142,11 @@ class ClusterRestore {
     const auto& segments = plan.archive.segments;
     if (const auto taken = segments.lower_bound(fmt::format("{:08X}", begun));
         taken != segments.end())
-      throw std::runtime_error(fmt::format(
+      fail(
           "the archive lacks {:08X}.history, but has {}, so the new timeline would clash with "
           "it; put that file back, from pg_wal of any node",
           begun,
-          *taken));
+          *taken);
     recovery.stop();
     use.require_unchanged();
     if (plan.is_before_upgrade()) {

@@ -14,19 +14,16 @@
 #include <string_view>
 #include <vector>
 
+#include "common/system/failure.hpp"
 #include "common/system/process.hpp"
 #include "spilo/core/json.hpp"
 
 namespace setup {
 
+using appliance::fail;
 using appliance::Words;
 using spilo::json::Value;
 using namespace std::chrono_literals;
-
-template <class... Arguments>
-[[noreturn]] void fail(fmt::format_string<Arguments...> text, Arguments&&... arguments) {
-  throw std::runtime_error(fmt::format(text, std::forward<Arguments>(arguments)...));
-}
 
 // Collects the reasons against a command, so that the operator sees all of them at once.
 class Objections {

@@ -22,7 +22,7 @@ std::string effect_of(const Environment& environment) {
   const auto made = configure(environment, facts);
   auto out = spilo::json::dump(made.document) + made.run_dir + made.roles_sql + made.clone_script +
              made.backups.own.conf + made.backups.source.conf + made.backups.source_variables +
-             (made.backups.from_replica ? "replica" : "");
+             (made.backups.options.from_replica ? "replica" : "");
   for (const auto& schedule : {made.backups.full, made.backups.differential})
     if (schedule)
       if (const auto last = schedule->last(spilo::WallTime(std::chrono::hours(24 * 365 * 50))))

@@ -15,6 +15,7 @@
 #include "backup/cluster_keys.hpp"
 #include "backup/verify.hpp"
 #include "backup/verify_schedule.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/log.hpp"
 #include "common/system/process.hpp"
 
@@ -25,7 +26,7 @@ constexpr int minute_ms = 60'000;
 
 NodeBackups node_with(Backups plan) {
   auto loaded = spilo::config::load({plan.server.node_file}, read_environment());
-  if (!loaded.config) throw std::runtime_error(plan.server.node_file + " can't be read");
+  if (!loaded.config) fail("{} can't be read", plan.server.node_file);
 
   // RW_DIR is in memory.
   if (auto& place = plan.options.verify_dir; place.empty())

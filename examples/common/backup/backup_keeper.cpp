@@ -70,7 +70,7 @@ class Keeper {
   [[noreturn]] void work() {
     for (;;) {
       const auto state = ask_server(server_);
-      if (state) backup_server_.keep_running(plan_.from_replica && state->primary);
+      if (state) backup_server_.keep_running(plan_.options.from_replica && state->primary);
       if (state) follow_server(*state);
       if (job_) follow_job(state);
       if (state) {
@@ -191,7 +191,7 @@ class Keeper {
   }
 
   bool makes_backups(const ServerState& state, bool urgent) const {
-    if (!plan_.from_replica || urgent) return state.primary;
+    if (!plan_.options.from_replica || urgent) return state.primary;
     const auto chosen = chosen_replica(server_);
     return chosen && (chosen->empty() ? state.primary : *chosen == server_.name);
   }

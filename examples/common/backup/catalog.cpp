@@ -90,6 +90,12 @@ std::optional<spilo::Error> failure_in(const spilo::json::Value& about) {
 
 }  // namespace
 
+std::vector<Backup> Catalog::all() const {
+  auto out = earlier;
+  out.insert(out.end(), backups.begin(), backups.end());
+  return out;
+}
+
 spilo::Result<Catalog> parse_catalog(std::string_view text) {
   const auto stanzas = list_in(text);
   if (!stanzas || stanzas->empty()) return no_list(text);
@@ -189,8 +195,7 @@ std::vector<Backup> whole_backups(std::vector<Backup> backups) {
 }
 
 Retention safe_retention(Retention configured, const Catalog& catalog, spilo::WallTime now) {
-  auto all = catalog.earlier;
-  all.insert(all.end(), catalog.backups.begin(), catalog.backups.end());
+  auto all = catalog.all();
   std::int64_t good = 0;  // the end of the last backup without errors
   for (const auto& backup : whole_backups(all))
     if (!backup.has_page_errors) good = backup.stop;
@@ -223,10 +228,8 @@ bool first_backup_waits(const Catalog& catalog, std::chrono::seconds leads_for, 
 std::vector<std::string> last_wal_of_leaders(const Backup& backup,
                                              std::string_view history,
                                              std::uint64_t segment_size) {
-  if (backup.first_wal.size() != 24 || segment_size == 0 ||
-      backup.first_wal.find_first_not_of("0123456789ABCDEF") != std::string::npos)
-    return {};
-  const auto first_timeline = std::stoull(backup.first_wal.substr(0, 8), nullptr, 16);
+  if (!is_segment(backup.first_wal) || segment_size == 0) return {};
+  const auto first_timeline = timeline_of(backup.first_wal);
   auto first = number_of_segment(backup.first_wal, segment_size);
   std::vector<std::string> out;
   for (const auto& [timeline, end, rollback] : parse_forks(history)) {

@@ -41,6 +41,9 @@ struct Catalog {
   bool has_wal = false;
   std::vector<Backup> earlier;  // from before the last change of the version, in the same order
   std::map<std::int64_t, std::string> system_ids;  // by Backup::data_id
+
+  std::vector<Backup> all() const;  // `earlier`, and then `backups`
+  bool has_backups() const { return !backups.empty() || !earlier.empty(); }
 };
 
 // These functions read the output of `pgbackrest info --output=json` and of `wal-g backup-list

@@ -58,11 +58,9 @@ struct Backups {
   BackupOptions options;  // from which the plan was made
   Repository own;
   std::optional<Schedule> full, differential, incremental, verify;
-  bool from_replica = false;
   Retention retention;
-  std::map<std::string, std::string> tool_options;  // as in BackupOptions
-  std::set<int> further_repositories;               // the numbers that these options use
-  FieldNames names;                                 // for messages
+  std::set<int> further_repositories;  // the numbers that options.tool_options use
+  FieldNames names;                    // for messages
 
   Repository source;             // of a clone
   std::string source_variables;  // shell commands that set the variables of the tools that read it

@@ -5,11 +5,11 @@
 
 #include <cstdlib>
 #include <ctime>
-#include <stdexcept>
 #include <utility>
 
 #include "common/backup/repository_id.hpp"
 #include "common/backup/tools.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 
 namespace appliance {
@@ -48,19 +48,19 @@ std::string RepositoryUse::read() const {
   constexpr int missing_status = 1;
   const auto got = run(pgbackrest(config_, {"--ignore-missing", "repo-get", path_}), 2min);
   if (got.status == missing_status) return {};
-  if (!got.ok()) throw std::runtime_error(address_ + " can't be read: " + got.words());
+  if (!got.ok()) fail("{} can't be read: {}", address_, got.words());
   return got.last_line();
 }
 
 void RepositoryUse::require_unchanged() const {
   const auto now = read();
   if (now == first_) return;
-  throw std::runtime_error(fmt::format(
+  fail(
       "another cluster still uses {}: its leader {} has just written there. Later restores of that "
       "cluster would return the data of this one. For a drill, restore a second cluster or a "
       "clone, or use a copy of the repository. To replace that cluster, stop all its nodes first",
       address_,
-      one_line(now.substr(now.find(' ') + 1))));
+      one_line(now.substr(now.find(' ') + 1)));
 }
 
 void RepositoryUse::require_unused() const {

@@ -9,7 +9,6 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
-#include <stdexcept>
 #include <string>
 #include <utility>
 #include <variant>
@@ -19,6 +18,7 @@
 #include "common/backup/tools.hpp"
 #include "common/backup/wal.hpp"
 #include "common/postgres/data_directory.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 #include "common/system/lookup.hpp"
 #include "config/archiving.hpp"
@@ -31,11 +31,6 @@ using namespace std::chrono_literals;
 using Role = RestoreOptions::Role;
 
 constexpr const char* fetched_segment = "/pg_wal/RECOVERYXLOG";
-
-// Ends this program with an error. The agent logs the last lines of the output.
-[[noreturn]] void refuse(const std::string& sentence) {
-  throw std::runtime_error(sentence);
-}
 
 // ---- the arguments
 
@@ -97,7 +92,7 @@ struct OptionReader {
 // Returns the target as PostgreSQL reads it. WallTime lacks the microseconds of the text.
 std::string postgres_time(const std::string& text) {
   const auto time = time_with_zone(text);
-  if (!time) refuse(fmt::format("the recovery target {}, but is \"{}\"", needs_time_zone, text));
+  if (!time) fail("the recovery target {}, but is \"{}\"", needs_time_zone, text);
   auto out = utc_text(std::chrono::floor<std::chrono::seconds>(*time).time_since_epoch().count());
   if (const auto point = text.find_first_of(".,", text.find(':')); point != text.npos) {
     const auto digits = text.find_first_not_of("0123456789", point + 1) - point - 1;
@@ -118,21 +113,12 @@ CommitTime last_commit_time(const RestoreOptions& options) {
 
 // ---- the choice of the backup
 
-Catalog catalog_of(const std::string& conf,
-                   const std::string& repository,
-                   const std::string& passphrase) {
-  auto listed = read_catalog(conf, passphrase);
-  if (!listed) refuse(repository + " " + listed.error().detail());
-  return std::move(*listed);
-}
-
 // Returns the catalog as it was when the repository last belonged to this version of PostgreSQL.
 Catalog catalog_for_version(const Catalog& catalog, int major, const std::string& source) {
   Catalog out;
-  for (const auto* backups : {&catalog.earlier, &catalog.backups})
-    for (const auto& backup : *backups)
-      if (backup.version == std::to_string(major)) out.backups.push_back(backup);
-  if (out.backups.empty()) refuse(fmt::format("{} has no backup of PostgreSQL {}", source, major));
+  for (const auto& backup : catalog.all())
+    if (backup.version == std::to_string(major)) out.backups.push_back(backup);
+  if (out.backups.empty()) fail("{} has no backup of PostgreSQL {}", source, major);
   return out;
 }
 
@@ -140,24 +126,27 @@ Catalog catalog_for_version(const Catalog& catalog, int major, const std::string
 const Backup& newest_usable(const RestoreOptions& options,
                             const Catalog& catalog,
                             const std::string& source) {
-  if (catalog.backups.empty() && catalog.earlier.empty())
-    refuse(source + " has no backup; are " + options.names[BackupField::source_scope] +
-           " and the repository right?");
+  if (!catalog.has_backups())
+    fail("{} has no backup; are {} and the repository right?",
+         source,
+         options.names[BackupField::source_scope]);
   const auto time = time_with_zone(options.time);
   // The recovery of an earlier backup ends at the upgrade, so the clone would silently lack changes.
   if (!time && catalog.backups.empty())
-    refuse(source + " has no backup since its major upgrade; wait for that backup, or set " +
-           options.names[BackupField::target_time] + " to a time before the upgrade");
+    fail(
+        "{} has no backup since its major upgrade; wait for that backup, or set {} to a time "
+        "before the upgrade",
+        source,
+        options.names[BackupField::target_time]);
   const auto* backup = time ? backup_before(catalog, *time) : &catalog.backups.back();
   // Without an earlier backup, try one in its last second. PostgreSQL fails if the target is too early.
   if (backup == nullptr) backup = backup_before(catalog, *time + 1s);
   if (backup == nullptr)
-    refuse(fmt::format(
-        "{} is {}, but the first backup in {} was complete at {}",
-        options.names[BackupField::target_time],
-        options.time,
-        source,
-        utc_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop)));
+    fail("{} is {}, but the first backup in {} was complete at {}",
+         options.names[BackupField::target_time],
+         options.time,
+         source,
+         utc_text(catalog.all().front().stop));
   return *backup;
 }
 
@@ -168,7 +157,7 @@ Timeline wanted_timeline(const std::string& text, const Backup& newest) {
   char* end = nullptr;
   const auto number = std::strtoull(text.c_str(), &end, 0);  // as PostgreSQL reads it
   if (*end != '\0' || number == 0 || number > UINT32_MAX)
-    refuse(fmt::format("the timeline must be a number, latest or current, but is \"{}\"", text));
+    fail("the timeline must be a number, latest or current, but is \"{}\"", text);
   return static_cast<Timeline>(number);
 }
 
@@ -192,29 +181,23 @@ RestorePlan plan_with(const RestoreOptions& options, const Catalog& catalog) {
   if (newest.first_wal.empty()) return out;  // an offline backup names no timeline
 
   const auto wanted = wanted_timeline(options.timeline, newest);
-  auto archive = read_archive(options.config, newest, wanted);
-  if (!archive) refuse(archive.error().detail());
-  out.archive = std::move(*archive);
+  out.archive = or_throw(read_archive(options.config, newest, wanted));
 
-  auto& backups = out.backups = catalog.earlier;
-  backups.insert(backups.end(), catalog.backups.begin(), catalog.backups.end());
+  auto& backups = out.backups = catalog.all();
   std::erase_if(backups, [&](const Backup& backup) {
     const auto end = to_int(spilo::parse_lsn(backup.stop_lsn).value_or(spilo::Lsn{}));
     return backup.system_id != newest.system_id || backup.stop > newest.stop ||
            (options.lsn != 0 && end > options.lsn);
   });
   if (backups.empty())
-    refuse(fmt::format(
-        "the target is at {}, before the end of the first backup of PostgreSQL {} in {}",
-        spilo::to_text(spilo::Lsn{options.lsn}),
-        newest.version,
-        options.address));
+    fail("the target is at {}, before the end of the first backup of PostgreSQL {} in {}",
+         spilo::to_text(spilo::Lsn{options.lsn}),
+         newest.version,
+         options.address);
   out.broken = drop_broken(backups);
-  if (backups.empty()) refuse(out.broken);
+  if (backups.empty()) fail("{}", out.broken);
   const auto time = options.timeline == "latest" ? std::nullopt : time_with_zone(options.time);
-  auto route = choose_route(backups, out.archive, time, wanted);
-  if (!route) refuse(route.error().detail());
-  out.route = std::move(*route);
+  out.route = or_throw(choose_route(backups, out.archive, time, wanted));
   return out;
 }
 
@@ -235,7 +218,7 @@ void add_recovery_settings(const std::string& directory, const std::string& sett
   std::ofstream file(directory + "/postgresql.auto.conf", std::ios::app);
   // The line break ends the last line of the restored file.
   if (!(file << '\n' << settings).flush() || !std::ofstream(directory + "/recovery.signal"))
-    refuse("the settings for the recovery can't be written to " + directory);
+    fail("the settings for the recovery can't be written to {}", directory);
 }
 
 // pgBackRest replaces this process, so that the agent sees pgBackRest's progress and can end it.
@@ -259,23 +242,23 @@ void compare_with_leader(const RestoreOptions& options,
       backup.stop_lsn);
   const auto asked =
       run({"psql", "-XAtqw", "-d", options.connstring + " dbname=postgres", "-c", query}, 20s);
-  if (!asked.ok()) refuse("the leader does not tell its position: " + asked.words());
+  if (!asked.ok()) fail("the leader does not tell its position: {}", asked.words());
   if (asked.last_line().starts_with("other"))
-    refuse("the backups belong to another cluster or version than the leader's data");
+    fail("the backups belong to another cluster or version than the leader's data");
   const auto since = std::atoll(asked.last_line().c_str());
-  if (since < 0) refuse("the last backup has changes that the leader does not have");
+  if (since < 0) fail("the last backup has changes that the leader does not have");
   const auto most = std::min(options.megabytes << 20, backup.size / 100 * options.percent);
   if (since > most)
-    refuse(
-        fmt::format("the leader has written {} MB since the last backup, so a copy of the "
-                    "leader is faster",
-                    since >> 20));
+    fail(
+        "the leader has written {} MB since the last backup, so a copy of the "
+        "leader is faster",
+        since >> 20);
 }
 
 [[noreturn]] void restore_replica(const RestoreOptions& options) {
   const auto catalog =
       catalog_of(options.config, "the repository", options.names[BackupField::passphrase]);
-  if (catalog.backups.empty()) refuse("there is no backup of the present data yet");
+  if (catalog.backups.empty()) fail("there is no backup of the present data yet");
   const auto backup = plan_with(options, catalog).route.backup;
   if (!options.connstring.empty()) compare_with_leader(options, backup, catalog.system_id);
   auto arguments = copy_arguments(options, backup);
@@ -297,14 +280,14 @@ void refuse_used_repository(const RestoreOptions& options) {
   const auto own = catalog_of(options.own,
                               "the repository for the new cluster's own backups",
                               options.names[BackupField::passphrase]);
-  if (!own.backups.empty() || !own.earlier.empty() || own.has_wal)
-    refuse(
-        fmt::format("the repository for the new cluster's own backups already holds those of an "
-                    "earlier cluster. Set another {} or another {}, such as -2, on each node. To "
-                    "restore that cluster, set {} to the suffix that it had",
-                    options.names[BackupField::scope],
-                    options.names[BackupField::suffix],
-                    options.names[BackupField::source_suffix]));
+  if (own.has_backups() || own.has_wal)
+    fail(
+        "the repository for the new cluster's own backups already holds those of an "
+        "earlier cluster. Set another {} or another {}, such as -2, on each node. To "
+        "restore that cluster, set {} to the suffix that it had",
+        options.names[BackupField::scope],
+        options.names[BackupField::suffix],
+        options.names[BackupField::source_suffix]);
 }
 
 void clone_from_walg(const RestoreOptions& options) {
@@ -312,14 +295,13 @@ void clone_from_walg(const RestoreOptions& options) {
   const auto source =
       fmt::format("wal-g's repository ({} has no backup of pgBackRest)", options.address);
   const auto listed = run(wal_g(variables, {"backup-list", "--detail", "--json"}), 2min);
-  if (!listed.ok()) refuse(source + " does not answer: " + listed.words());
-  const auto catalog = parse_walg_catalog(listed.output);
-  if (!catalog) refuse(source + " can't be read: " + catalog.error().detail());
-  const auto name = newest_usable(options, *catalog, source).label;
+  if (!listed.ok()) fail("{} does not answer: {}", source, listed.words());
+  const auto catalog = or_throw(parse_walg_catalog(listed.output), source + " can't be read: ");
+  const auto name = newest_usable(options, catalog, source).label;
   std::printf("restoring %s from %s\n", name.c_str(), source.c_str());
   const auto& directory = options.datadir;
   if (!run_visibly(wal_g(variables, {"backup-fetch", directory, name})))
-    refuse("wal-g could not restore the backup " + name);
+    fail("wal-g could not restore the backup {}", name);
   auto settings = fmt::format("restore_command = '{}'\n", walg_restore_command(variables));
   if (!options.time.empty())
     settings += fmt::format("recovery_target_time = '{}'\nrecovery_target_inclusive = {}\n",
@@ -335,13 +317,12 @@ void clone_from_walg(const RestoreOptions& options) {
 void end_at_present_wal(const RestoreOptions& options, RestorePlan& plan) {
   const auto& backup = plan.route.backup;
   if (backup.first_wal.empty()) return;
-  auto present = list_archive(options.config, backup.version, backup.system_id);
-  if (!present) refuse(present.error().detail());
-  present->histories = std::move(plan.archive.histories);
-  plan.archive = std::move(*present);
+  auto present = or_throw(list_archive(options.config, backup.version, backup.system_id));
+  present.histories = std::move(plan.archive.histories);
+  plan.archive = std::move(present);
   const auto file = RecoveryFiles(options.config).last;
   if (!write_private(file, last_segment(plan.archive, plan.route.timeline)))
-    refuse(file + " can't be written");
+    fail("{} can't be written", file);
 }
 
 // No commit of the old version may follow a target just before an upgrade. The archive is complete
@@ -355,36 +336,34 @@ bool precedes_upgrade(const RestoreOptions& options, const RestorePlan& plan, Co
       std::chrono::sys_seconds(std::chrono::seconds(last->second)) < target)
     return false;
 
-  const auto forks = read_forks(options.config, history->second);
-  if (!forks) refuse(forks.error().detail());
+  const auto forks = or_throw(read_forks(options.config, history->second));
   const auto size =
       std::filesystem::file_size(segment_fetcher(options.config, options.datadir)(last->first));
-  return !forks->empty() &&
-         name_of_segment(forks->back().parent, forks->back().lsn / size - 1, size) == last->first;
+  return !forks.empty() &&
+         name_of_segment(forks.back().parent, forks.back().lsn / size - 1, size) == last->first;
 }
 
 void restore_clone(const RestoreOptions& options) {
   if (options.unclear)
-    refuse(fmt::format(
+    fail(
         "{} is not set. Set it to the {} of the source, or to an empty text if the source had none",
         options.names[BackupField::source_suffix],
-        options.names[BackupField::suffix]));
+        options.names[BackupField::suffix]);
   refuse_used_repository(options);
   const auto catalog =
       catalog_of(options.config, options.address, options.names[BackupField::source_passphrase]);
-  if (catalog.backups.empty() && catalog.earlier.empty() && !options.walg.empty())
-    return clone_from_walg(options);
+  if (!catalog.has_backups() && !options.walg.empty()) return clone_from_walg(options);
 
   auto plan = plan_with(options, catalog);
   const auto& route = plan.route;
   const auto& backup = route.backup;
   if (!options.majors.empty() && !backup.version.empty() &&
       (" " + options.majors + " ").find(" " + backup.version + " ") == std::string::npos)
-    refuse(fmt::format(
+    fail(
         "the backup belongs to PostgreSQL {0}, but this image has {1}; use an image with "
         "PostgreSQL {0}",
         backup.version,
-        options.majors));
+        options.majors);
   if (options.in_place)
     RepositoryUse(options.config, catalog.archive, options.address).require_unused();
   fmt::print("{}\n", restore_sentence(options, route));
@@ -392,7 +371,7 @@ void restore_clone(const RestoreOptions& options) {
   if (options.time.empty()) become_restore(options, std::move(arguments));
   arguments.emplace_back("restore");
   if (!run_visibly(pgbackrest(options.config, arguments, true)))
-    refuse("pgBackRest could not restore the backup " + backup.label);
+    fail("pgBackRest could not restore the backup {}", backup.label);
   end_at_present_wal(options, plan);
   pin_recovery_target(options, plan, segment_fetcher(options.config, options.datadir));
 }
@@ -408,17 +387,17 @@ RestoreOptions parse_restore_options(const Words& arguments) {
       return name == fmt::format("--{}", known.name);
     });
     if (option == std::end(restore_options) || equals == word.npos)
-      refuse(fmt::format(
+      fail(
           "restore does not know the argument {}; remove this key from the section of the method. "
           "restore is a command for the agent; \"Backups\" in the manual tells how to restore",
-          name));
+          name);
     const auto value = word.substr(equals + 1);
     if (value.empty()) continue;
     if (const char* right = std::visit(OptionReader{out, value}, option->field))
-      refuse(fmt::format("{} of restore must be {}, but is \"{}\"", name, right, value));
+      fail("{} of restore must be {}, but is \"{}\"", name, right, value);
   }
   if (out.role != Role::empty_cluster && (out.config.empty() || out.datadir.empty()))
-    refuse("restore is a command for the agent; \"Backups\" in the manual tells how to restore");
+    fail("restore is a command for the agent; \"Backups\" in the manual tells how to restore");
   return out;
 }
 
@@ -464,7 +443,7 @@ FetchSegment segment_fetcher(const std::string& config, const std::string& datad
       [config, directory = std::filesystem::absolute(datadir).string()](const std::string& name) {
         auto copy = directory + fetched_segment;
         if (get_wal({config, name, copy, "", directory}) != 0)
-          refuse(name + " can't be read from the repository; put an intact copy back");
+          fail("{} can't be read from the repository; put an intact copy back", name);
         return copy;
       };
 }
@@ -511,7 +490,7 @@ int restore(int count, char** arguments, const FieldNames& names) {
       refuse_used_repository(options);
     return 0;
   } catch (const std::exception& problem) {
-    std::printf("%s\n", problem.what());
+    std::printf("%s\n", problem.what());  // the agent logs the last lines of the output
     return 1;
   }
 }

@@ -92,7 +92,6 @@ PlannedBackups plan_backups(const BackupOptions& options, const Server& server) 
                                plan.retention.in_days ? "time" : "count",
                                plan.retention.amount);
   plan.own.conf = whole_conf(plan.own.conf, options, server);
-  plan.tool_options = options.tool_options;
   add_tool_options(plan, errors);
 
   const auto& full = options.full_schedule;
@@ -108,7 +107,6 @@ PlannedBackups plan_backups(const BackupOptions& options, const Server& server) 
       (!place.starts_with('/') || (place + "/").starts_with(server.data_dir + "/")))
     errors.push_back(
         {BackupField::verify_dir, "must be an absolute path outside of the data directory"});
-  plan.from_replica = options.from_replica;
   return out;
 }
 

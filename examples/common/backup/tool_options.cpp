@@ -54,7 +54,9 @@ std::string complete_repository(const Backups& plan,
                                 int number,
                                 std::vector<FieldProblem>& errors) {
   const auto prefix = fmt::format("repo{}-", number);
-  const auto has = [&](const char* name) { return plan.tool_options.contains(prefix + name); };
+  const auto has = [&](const char* name) {
+    return plan.options.tool_options.contains(prefix + name);
+  };
   if (!has("path")) errors.push_back({BackupField::tool_options, prefix + "path is not set"});
   if (!has("cipher-type") && plan.own.conf.find("\nrepo1-cipher-type=") != std::string::npos)
     errors.push_back(
@@ -76,7 +78,7 @@ std::string complete_repository(const Backups& plan,
 void add_tool_options(Backups& plan, std::vector<FieldProblem>& errors) {
   auto& conf = plan.own.conf;
   std::string lines;
-  for (const auto& [name, value] : plan.tool_options) {
+  for (const auto& [name, value] : plan.options.tool_options) {
     auto refusal = refusal_of(name, value);
     if (const auto own = conf.find("\n" + name + "="); refusal.empty() && own != conf.npos) {
       if (std::ranges::count(default_options, name) == 0)
@@ -102,7 +104,7 @@ void add_tool_options(Backups& plan, std::vector<FieldProblem>& errors) {
 
 std::string tool_options_problem(const Backups& plan, const std::string& config) {
   using namespace std::chrono_literals;
-  if (plan.tool_options.empty()) return {};
+  if (plan.options.tool_options.empty()) return {};
   const auto ask = [&](const Words& more) {
     Words command{"pgbackrest", "--config=" + config, fmt::format("--stanza={}", stanza)};
     command.insert(command.end(), more.begin(), more.end());
@@ -116,7 +118,7 @@ std::string tool_options_problem(const Backups& plan, const std::string& config)
     if (!help.ok()) return fmt::format("{}: pgBackRest objects: {}", field, help.words());
     known += help.output;
   }
-  for (const auto& [name, value] : plan.tool_options)
+  for (const auto& [name, value] : plan.options.tool_options)
     if (const auto plain = std::regex_replace(name, std::regex("^repo\\d+"), "repo");
         known.find("\n  --" + plain + " ") == known.npos)
       return fmt::format("{}: the installed pgBackRest has no option {}", field, name);

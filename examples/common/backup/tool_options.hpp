@@ -8,7 +8,7 @@
 
 namespace appliance {
 
-// Adds `plan.tool_options` to pgBackRest's configuration in `plan`, and refuses those that would break
+// Adds `plan.options.tool_options` to pgBackRest's configuration in `plan`, and refuses those that would break
 // a promise about the backups. A pure function.
 void add_tool_options(Backups& plan, std::vector<FieldProblem>& errors);
 

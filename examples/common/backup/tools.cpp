@@ -10,6 +10,7 @@
 
 #include "common/library/model.hpp"
 #include "common/postgres/data_directory.hpp"
+#include "common/system/failure.hpp"
 
 namespace appliance {
 namespace {
@@ -57,6 +58,12 @@ spilo::Result<Catalog> read_catalog(const std::string& config,
   const auto& error = out.error();
   const auto advice = error.is(spilo::errc::denied) ? "; check " + passphrase : "";
   return spilo::Error(error.code(), "can't be read: " + error.detail() + advice);
+}
+
+Catalog catalog_of(const std::string& config,
+                   const std::string& repository,
+                   const std::string& passphrase) {
+  return or_throw(read_catalog(config, passphrase), repository + " ");
 }
 
 bool is_locked(const Outcome& outcome) {

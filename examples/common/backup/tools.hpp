@@ -21,6 +21,10 @@ Words wal_g(const std::string& variables, const Words& more);
 spilo::Result<Catalog> read_catalog(const std::string& config,
                                     const std::string& passphrase,
                                     int repository = 1);
+// The same for the first repository, but throws. `repository` names it in the message.
+Catalog catalog_of(const std::string& config,
+                   const std::string& repository,
+                   const std::string& passphrase);
 
 // True if pgBackRest has not begun, because another of its commands runs on this node.
 bool is_locked(const Outcome& outcome);

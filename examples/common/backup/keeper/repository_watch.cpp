@@ -50,7 +50,7 @@ bool RepositoryWatch::update(const ServerState& state, bool busy) {
 void RepositoryWatch::look(const ServerState& state, bool busy) {
   read_problem_ = {};
   if (!state.primary) preparation_problem_ = {};
-  const bool needs_catalog = state.primary || plan_.from_replica;
+  const bool needs_catalog = state.primary || plan_.options.from_replica;
   if (!needs_catalog && premises_.repository_id.empty()) return;
 
   const auto id = read_repository_id(conf());
