@@ -67,7 +67,7 @@ Words repeat_rejections(Value& node, const Value& generated) {
   }
 
   for (auto& rule : words_at(generated, "router.access")) access.push_back(std::move(rule));
-  spilo::json::merge_patch(node, nested("router.access", list_of(access)));
+  merge_at(node, "router.access", list_of(access));
   return has_own_access ? Words{} : missing;
 }
 

@@ -24,19 +24,17 @@ Value app_router_document(const Cluster& cluster,
   const auto* account = node.find_path("postgresql.authentication.proxy");
 
   auto out = nested("scope", text_at(node, "scope"));
-  const auto set = [&](std::string_view key, const Value& value) {
-    spilo::json::merge_patch(out, nested(key, value));
-  };
-  set("postgresql.authentication.proxy", *account);
-  set("router.nodes", list_of(urls));
-  set("router.listen", list_of({app_router_host}));
-  set("router.access", list_of({fmt::format("host all all {}/32 password", app_router_host)}));
+  merge_at(out, "postgresql.authentication.proxy", *account);
+  merge_at(out, "router.nodes", list_of(urls));
+  merge_at(out, "router.listen", list_of({app_router_host}));
+  merge_at(
+      out, "router.access", list_of({fmt::format("host all all {}/32 password", app_router_host)}));
   // These describe the application or the cluster, not a machine.
   for (const char* key : {"router.custom_parameters",
                           "router.max_lag",
                           "router.max_lag_time",
                           "router.failover_timeout"})
-    if (const auto* value = node.find_path(key)) set(key, *value);
+    if (const auto* value = node.find_path(key)) merge_at(out, key, *value);
 
   const auto generated = out;
   spilo::json::merge_patch(out, settings);
@@ -46,7 +44,7 @@ Value app_router_document(const Cluster& cluster,
     const auto own = words_at(settings, key);
     const bool first = key == "router.access" && cluster.user_rules_first;
     entries.insert(first ? entries.begin() : entries.end(), own.begin(), own.end());
-    set(key, list_of(entries));
+    merge_at(out, key, list_of(entries));
   }
   if (router_ports(out).session == 0)
     fail("{}: applications need router.session_port. Remove it from this file", path);

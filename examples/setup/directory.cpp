@@ -76,15 +76,21 @@ void refuse_edits(const std::string& root, const FilePlan& plan) {
   out.fail_if_any();
 }
 
-void warn_of_unused_settings(const std::string& root, const Cluster& cluster) {
-  std::set<std::string> used = {settings_source, machine_settings_source(app_router.name)};
+// Returns the files that can have the user's settings.
+Words settings_sources(const Cluster& cluster) {
+  Words out = {settings_source, machine_settings_source(app_router.name)};
   for (const auto& machine : cluster.machines)
-    if (machine.postgres) used.insert(machine_settings_source(machine.name));
+    if (machine.postgres) out.push_back(machine_settings_source(machine.name));
+  return out;
+}
+
+void warn_of_unused_settings(const std::string& root, const Cluster& cluster) {
+  const auto used = settings_sources(cluster);
 
   std::error_code absent;
   for (const auto& entry : std::filesystem::directory_iterator(root, absent))
     if (const auto name = '/' + entry.path().filename().string();
-        name.starts_with("/settings.") && !used.contains(name))
+        name.starts_with("/settings.") && std::ranges::count(used, name) == 0)
       fmt::print(stderr,
                  "warning: {}{} is not used. Name it settings.NAME.yml after a database machine\n",
                  root,
@@ -343,12 +349,8 @@ Value Directory::settings_in(const std::string& name) const {
 }
 
 std::map<std::string, Value> Directory::all_settings() const {
-  Words names = {settings_source, machine_settings_source(app_router.name)};
-  for (const auto& machine : cluster.machines)
-    if (machine.postgres) names.push_back(machine_settings_source(machine.name));
-
   std::map<std::string, Value> out;
-  for (const auto& name : names) out[path_ + name] = settings_in(name);
+  for (const auto& name : settings_sources(cluster)) out[path_ + name] = settings_in(name);
   return out;
 }
 

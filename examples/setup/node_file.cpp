@@ -214,21 +214,18 @@ Value node_document(const Cluster& cluster, const Machine& machine, const Passwo
     values.push_back(fmt::arg(name, text));
 
   auto document = parse_mapping(fmt::vformat(node_template, values), "the template of a node");
-  if (cluster.silence_timeout)
-    spilo::json::merge_patch(document, nested(silence_timeout_key, usual_silence_timeout));
+  if (cluster.silence_timeout) merge_at(document, silence_timeout_key, usual_silence_timeout);
   if (!passwords.former.is_null()) {
     for (const auto& [key, section] : own_passwords)
-      spilo::json::merge_patch(
-          document,
-          nested(std::string(section) + ".former_password", text_at(passwords.former, key)));
+      merge_at(document, std::string(section) + ".former_password", text_at(passwords.former, key));
     document.set("tags", nested(rotation_tag, rotation_of(document, "replication")));
   }
   if (!machine.zone.empty()) document.set("site", machine.zone);
   if (const auto mode = suitable_cross_site(cluster); !mode.empty())
-    spilo::json::merge_patch(document, nested(cross_site_key, mode));
+    merge_at(document, cross_site_key, mode);
   // The leader would wait with strict mode until two standbys stream.
   if (text_at(document, cross_site_key) == "remote_only")
-    spilo::json::merge_patch(document, nested("bootstrap.dcs.synchronous_mode_strict", true));
+    merge_at(document, "bootstrap.dcs.synchronous_mode_strict", true);
   if (cluster.store.empty()) document.set("etcd3", etcd_section(cluster));
   if (cluster.repository.empty()) return document;
 
@@ -269,11 +266,10 @@ void apply_settings(const Cluster& cluster,
     rules.insert(cluster.user_rules_first ? rules.begin() + std::ptrdiff_t(kept) : rules.end(),
                  own.begin(),
                  own.end());
-    spilo::json::merge_patch(merged, nested(key, list_of(rules)));
+    merge_at(merged, key, list_of(rules));
   }
   // fit_to_machine() would take a missing key for `true`.
-  if (merged.find_path("router.pooling") == nullptr)
-    spilo::json::merge_patch(merged, nested("router.pooling", false));
+  if (merged.find_path("router.pooling") == nullptr) merge_at(merged, "router.pooling", false);
   document = std::move(merged);
 }
 
@@ -303,7 +299,7 @@ Words check_node_document(const Value& document) {
 Value fit_to_machine(const Value& document, const std::string& root) {
   auto out = document;
   const auto suggest = [&](const std::string& path, const Value& value) {
-    if (document.find_path(path) == nullptr) spilo::json::merge_patch(out, nested(path, value));
+    if (document.find_path(path) == nullptr) merge_at(out, path, value);
   };
 
   // Up to release 0.4, a bundle with the pooled ports had no such key.
@@ -311,8 +307,7 @@ Value fit_to_machine(const Value& document, const std::string& root) {
 
   const auto cluster = text_at(document, "scope");
   if (text_at(document, "postgresql.data_dir") == bundled_data_dir(cluster))
-    spilo::json::merge_patch(
-        out, nested("postgresql.data_dir", spilo::usual_data_directory(cluster, root)));
+    merge_at(out, "postgresql.data_dir", spilo::usual_data_directory(cluster, root));
 
   const auto binaries = postgres_binaries(root + text_at(out, "postgresql.data_dir"));
   if (!binaries.empty()) suggest("postgresql.bin_dir", binaries);

@@ -142,7 +142,7 @@ Value settings_between(const Value& generated, Value installed) {
     for (const auto& rule : words_at(generated, key))
       if (const auto last = std::find(own.rbegin(), own.rend(), rule); last != own.rend())
         own.erase(std::next(last).base());
-    spilo::json::merge_patch(installed, nested(key, own.empty() ? Value() : list_of(own)));
+    merge_at(installed, key, own.empty() ? Value() : list_of(own));
   }
   return differences(installed, generated);
 }
@@ -220,7 +220,7 @@ Directory rebuilt_directory(const std::string& path,
   // The version of the data chooses bin_dir, so fit_to_machine() needs their real place.
   const auto usual_place =
       nested("postgresql.data_dir", spilo::usual_data_directory(cluster.name, root));
-  spilo::json::merge_patch(generated, nested("postgresql.data_dir", record->data_dir));
+  merge_at(generated, "postgresql.data_dir", record->data_dir);
   generated = fit_to_machine(generated, root);
   spilo::json::merge_patch(generated, usual_place);
 
@@ -261,14 +261,14 @@ void check_no_setting_is_lost(Objections& out,
   // The generated rules and hosts change with `replace`, which may have followed the rebuild.
   auto installed = parse_mapping(*present, root + file->path);
   installed.erase(store_in(installed));
-  spilo::json::merge_patch(installed, nested("router.nodes", Value()));
+  merge_at(installed, "router.nodes", Value());
   for (const char* key : rule_lists) {
     auto rules = words_at(installed, key);
     std::erase_if(rules, [](const std::string& rule) {
       return (rule.starts_with("hostssl all") || rule.starts_with("hostssl spilo_router ")) &&
              rule.ends_with(" scram-sha-256");
     });
-    spilo::json::merge_patch(installed, nested(key, list_of(rules)));
+    merge_at(installed, key, list_of(rules));
   }
 
   const auto lost = settings_between(parse_mapping(file->content, file->path), installed);

@@ -137,6 +137,10 @@ Value nested(std::string_view path, const Value& value) {
                      dot == path.npos ? value : nested(path.substr(dot + 1), value));
 }
 
+void merge_at(Value& document, std::string_view path, const Value& value) {
+  spilo::json::merge_patch(document, nested(path, value));
+}
+
 Words split(const std::string& text, char separator) {
   Words out;
   std::istringstream fields(text);

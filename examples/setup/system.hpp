@@ -61,6 +61,8 @@ Words words_at(const Value& document, std::string_view path);
 std::string text_at(const Value& document, std::string_view path);
 // Returns a document that has only this value, at a path such as "a.b".
 Value nested(std::string_view path, const Value& value);
+// Merges the value into the document at such a path. Null removes the key.
+void merge_at(Value& document, std::string_view path, const Value& value);
 // Drops the white space before each field.
 Words split(const std::string& text, char separator);
 
