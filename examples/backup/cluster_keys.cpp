@@ -1,7 +1,5 @@
 #include "backup/cluster_keys.hpp"
 
-#include <fmt/format.h>
-
 #include <filesystem>
 #include <functional>
 

@@ -10,7 +10,6 @@
 #include <array>
 #include <filesystem>
 #include <fstream>
-#include <map>
 #include <utility>
 
 #include "common/backup/repository_id.hpp"

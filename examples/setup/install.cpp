@@ -1,6 +1,5 @@
 #include "setup/install.hpp"
 
-#include <algorithm>
 #include <set>
 
 #include "setup/app_router.hpp"

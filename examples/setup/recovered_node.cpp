@@ -2,8 +2,6 @@
 
 #include <sys/wait.h>
 
-#include <algorithm>
-
 #include "common/library/scram.hpp"
 #include "config/sample.hpp"
 #include "setup/node_file.hpp"

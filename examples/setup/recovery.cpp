@@ -1,6 +1,5 @@
 #include "setup/recovery.hpp"
 
-#include <algorithm>
 #include <set>
 
 #include "common/backup/catalog.hpp"

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <map>
 #include <string_view>
-#include <utility>
 
 #include "appliance/settings/steps.hpp"
 #include "appliance/settings/variables.hpp"

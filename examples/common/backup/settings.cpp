@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <string_view>
 
 #include "common/backup/repository.hpp"
 #include "common/backup/tool_options.hpp"
