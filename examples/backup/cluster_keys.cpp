@@ -1,12 +1,11 @@
 #include "backup/cluster_keys.hpp"
 
-#include <fmt/format.h>
-
 #include <filesystem>
 #include <functional>
-#include <stdexcept>
 
+#include "common/library/config.hpp"
 #include "common/library/control.hpp"
+#include "common/system/failure.hpp"
 #include "common/system/process.hpp"
 #include "control/base/silent_caller.hpp"
 
@@ -15,9 +14,11 @@ namespace {
 
 namespace control = spilo::control;
 
-// The first agent creates the file of an SQLite store.
+// If the store is a file, the first agent creates it.
 bool has_store(const NodeBackups& node) {
-  const auto* file = node.config.document.find_path("sqlite.path");
+  const auto* kind = spilo::config::store_of(node.config.store);
+  if (kind == nullptr || !kind->is_file) return true;
+  const auto* file = node.config.document.find_path(node.config.store.own_section + ".path");
   return file == nullptr || std::filesystem::exists(file->scalar_text());
 }
 
@@ -29,7 +30,7 @@ void with_cluster(const std::string& file, const std::function<void(control::Clu
     control::Cluster cluster(caller, control::read_settings(sources, read_environment()), {});
     work(cluster);
   } catch (const control::Stop& stop) {
-    throw std::runtime_error(one_line(stop.message() + stop.advice()));
+    fail("{}", one_line(stop.message() + stop.advice()));
   }
 }
 
@@ -60,10 +61,10 @@ void require_no_member(const spilo::ClusterView& view) {
     running.push_back(*kept);
 
   if (running.empty() && !view.leader) return;
-  throw std::runtime_error(fmt::format(
+  fail(
       "these members run: {}. Stop their agents, the leader last. The key of a lost member expires "
       "after `ttl`",
-      running.empty() ? control::holder(view) : control::names_of(running)));
+      running.empty() ? control::holder(view) : control::names_of(running));
 }
 
 }  // namespace appliance

@@ -1,6 +1,7 @@
 #include "setup/directory.hpp"
 
 #include <fcntl.h>
+#include <fmt/chrono.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 
@@ -62,8 +63,7 @@ std::string with_backslashes(std::string_view text, std::string_view special) {
 
 std::string day_after(int days) {
   const std::time_t end = std::time(nullptr) + std::time_t{days} * 86400;
-  const auto* day = std::gmtime(&end);
-  return fmt::format("{}-{:02}-{:02}", day->tm_year + 1900, day->tm_mon + 1, day->tm_mday);
+  return fmt::format("{:%Y-%m-%d}", fmt::gmtime(end));
 }
 
 void refuse_edits(const std::string& root, const FilePlan& plan) {
@@ -76,15 +76,21 @@ void refuse_edits(const std::string& root, const FilePlan& plan) {
   out.fail_if_any();
 }
 
-void warn_of_unused_settings(const std::string& root, const Cluster& cluster) {
-  std::set<std::string> used = {settings_source, machine_settings_source(app_router.name)};
+// Returns the files that can have the user's settings.
+Words settings_sources(const Cluster& cluster) {
+  Words out = {settings_source, machine_settings_source(app_router.name)};
   for (const auto& machine : cluster.machines)
-    if (machine.postgres) used.insert(machine_settings_source(machine.name));
+    if (machine.postgres) out.push_back(machine_settings_source(machine.name));
+  return out;
+}
+
+void warn_of_unused_settings(const std::string& root, const Cluster& cluster) {
+  const auto used = settings_sources(cluster);
 
   std::error_code absent;
   for (const auto& entry : std::filesystem::directory_iterator(root, absent))
     if (const auto name = '/' + entry.path().filename().string();
-        name.starts_with("/settings.") && !used.contains(name))
+        name.starts_with("/settings.") && std::ranges::count(used, name) == 0)
       fmt::print(stderr,
                  "warning: {}{} is not used. Name it settings.NAME.yml after a database machine\n",
                  root,
@@ -343,12 +349,8 @@ Value Directory::settings_in(const std::string& name) const {
 }
 
 std::map<std::string, Value> Directory::all_settings() const {
-  Words names = {settings_source, machine_settings_source(app_router.name)};
-  for (const auto& machine : cluster.machines)
-    if (machine.postgres) names.push_back(machine_settings_source(machine.name));
-
   std::map<std::string, Value> out;
-  for (const auto& name : names) out[path_ + name] = settings_in(name);
+  for (const auto& name : settings_sources(cluster)) out[path_ + name] = settings_in(name);
   return out;
 }
 

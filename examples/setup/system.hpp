@@ -14,19 +14,16 @@
 #include <string_view>
 #include <vector>
 
+#include "common/system/failure.hpp"
 #include "common/system/process.hpp"
 #include "spilo/core/json.hpp"
 
 namespace setup {
 
+using appliance::fail;
 using appliance::Words;
 using spilo::json::Value;
 using namespace std::chrono_literals;
-
-template <class... Arguments>
-[[noreturn]] void fail(fmt::format_string<Arguments...> text, Arguments&&... arguments) {
-  throw std::runtime_error(fmt::format(text, std::forward<Arguments>(arguments)...));
-}
 
 // Collects the reasons against a command, so that the operator sees all of them at once.
 class Objections {
@@ -64,6 +61,8 @@ Words words_at(const Value& document, std::string_view path);
 std::string text_at(const Value& document, std::string_view path);
 // Returns a document that has only this value, at a path such as "a.b".
 Value nested(std::string_view path, const Value& value);
+// Merges the value into the document at such a path. Null removes the key.
+void merge_at(Value& document, std::string_view path, const Value& value);
 // Drops the white space before each field.
 Words split(const std::string& text, char separator);
 
