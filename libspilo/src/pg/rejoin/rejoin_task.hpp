@@ -78,6 +78,15 @@ class Rejoin : Part {
   bool lacked_wal() const noexcept { return lacked_wal_; }
 
  private:
+  // A running standby whose history was compared with the upstream's. Valid only during
+  // rejoin_while_running().
+  struct RunningStandby {
+    const ha::Task& task;
+    const NodeView* live;  // its last answer; null if it accepts no connections
+    const RejoinFacts& facts;
+    StreamProblem problem;
+  };
+
   // ---- rejoin_task.cpp ----
   Async<void> rejoin_unchanged(ha::Task task);
   Async<void> stop_for_rejoin(Duration timeout);
@@ -99,27 +108,15 @@ class Rejoin : Part {
   Async<StandbyFate> rejoin_while_running(ha::Task task,
                                           const NodeView* live,
                                           StreamProblem problem);
-  Async<StandbyFate> give_way_while_running(ha::Task task,
-                                            const NodeView* live,
-                                            const RejoinFacts* facts,
-                                            StreamProblem problem);
+  Async<StandbyFate> give_way_while_running(const RunningStandby& standby);
   Async<StandbyFate> prepare_repair(ha::Task task, const NodeView* live, RejoinDecision decision);
   bool claim_stop_to_compare(const RejoinFacts& facts);
-  boost::asio::awaitable<bool> must_stop_for_missing_wal(ha::Task task,
-                                                         const NodeView* live,
-                                                         const RejoinFacts* facts,
-                                                         StreamProblem problem);
-  Async<StandbyFate> resume_stream(ha::Task task,
-                                   const NodeView* live,
-                                   const RejoinFacts* facts,
-                                   StreamProblem problem);
+  boost::asio::awaitable<bool> must_stop_for_missing_wal(const RunningStandby& standby);
+  Async<StandbyFate> resume_stream(const RunningStandby& standby);
   // Lets the running standby follow another server.
   Async<StandbyFate> change_upstream(ha::Task task);
   boost::asio::awaitable<bool> prepare_connection(ha::Upstream upstream);
-  Async<StandbyFate> repair_stream(ha::Task task,
-                                   const NodeView* live,
-                                   const RejoinFacts* facts,
-                                   StreamProblem problem);
+  Async<StandbyFate> repair_stream(const RunningStandby& standby);
 
   // ---- rejoin_facts.cpp ----
   // `live`: the last answer of the server. The server may have been stopped since.

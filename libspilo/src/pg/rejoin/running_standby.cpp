@@ -156,8 +156,8 @@ Async<StandbyFate> Rejoin::rejoin_while_running(ha::Task task,
                     fmt::format("rejoin: the timeline history of {} is not known yet {}",
                                 task.upstream.name.str(),
                                 facts->upstream_problem));
-  if (task.upstream.own_history)
-    co_return co_await give_way_while_running(task, live, &*facts, problem);
+  const RunningStandby standby{task, live, *facts, problem};
+  if (task.upstream.own_history) co_return co_await give_way_while_running(standby);
 
   const auto decision = decide_rejoin(*facts);
   if (decision.step != RejoinStep::follow) co_return co_await prepare_repair(task, live, decision);
@@ -186,19 +186,18 @@ Async<StandbyFate> Rejoin::rejoin_while_running(ha::Task task,
     co_return co_await change_upstream(task);
   }
 
-  const bool lacks_wal = co_await must_stop_for_missing_wal(task, live, &*facts, problem);
+  const bool lacks_wal = co_await must_stop_for_missing_wal(standby);
   if (lacks_wal) co_return StandbyFate::must_stop;
-  co_return co_await resume_stream(task, live, &*facts, problem);
+  co_return co_await resume_stream(standby);
 }
 
 // For the leader of a demoted site, which has a history of its own.
-Async<StandbyFate> Rejoin::give_way_while_running(ha::Task task,
-                                                  const NodeView* live,
-                                                  const RejoinFacts* facts,
-                                                  StreamProblem problem) {
-  if (!facts->upstream_problem.empty())
-    co_return Error(errc::unavailable, "rejoin: " + facts->upstream_problem);
-  GiveWayFacts histories = give_way_facts(*facts);
+Async<StandbyFate> Rejoin::give_way_while_running(const RunningStandby& standby) {
+  const auto& task = standby.task;
+  const auto* live = standby.live;
+  if (!standby.facts.upstream_problem.empty())
+    co_return Error(errc::unavailable, "rejoin: " + standby.facts.upstream_problem);
+  GiveWayFacts histories = give_way_facts(standby.facts);
 
   const auto way = co_await parts_.giving_way.decide(task.upstream, histories);
   if (way.has_error()) co_return way.error();
@@ -213,7 +212,7 @@ Async<StandbyFate> Rejoin::give_way_while_running(ha::Task task,
     if (live != nullptr && !live->streaming && parts_.observer.other_file().empty() &&
         tasks_.follows(task.upstream)) {
       const bool changed = co_await prepare_connection(task.upstream);
-      if (!changed) co_return co_await repair_stream(task, live, facts, problem);
+      if (!changed) co_return co_await repair_stream(standby);
     }
     co_return co_await change_upstream(task);
   }
@@ -259,12 +258,12 @@ bool Rejoin::claim_stop_to_compare(const RejoinFacts& facts) {
 }
 
 // True if the upstream has removed WAL that the standby needs, and a repair or a restart can help.
-boost::asio::awaitable<bool> Rejoin::must_stop_for_missing_wal(ha::Task task,
-                                                               const NodeView* live,
-                                                               const RejoinFacts* facts,
-                                                               StreamProblem problem) {
-  if (problem.wal_gone && !task.upstream.remote && facts->upstream_problem.empty()) co_return true;
-  if (!problem.needs_archive || live == nullptr) co_return false;
+boost::asio::awaitable<bool> Rejoin::must_stop_for_missing_wal(const RunningStandby& standby) {
+  const auto* live = standby.live;
+  if (standby.problem.wal_gone && !standby.task.upstream.remote &&
+      standby.facts.upstream_problem.empty())
+    co_return true;
+  if (!standby.problem.needs_archive || live == nullptr) co_return false;
   // If the archive did not answer at the server's start, the server does not use it until it is
   // started again.
   if (!parts_.archive.refused() && live->restore_command.empty()) {
@@ -279,10 +278,9 @@ boost::asio::awaitable<bool> Rejoin::must_stop_for_missing_wal(ha::Task task,
 
 // For a standby that has the right upstream and a fitting history. Looks for the reason why it
 // does not stream, and removes that reason if it can.
-Async<StandbyFate> Rejoin::resume_stream(ha::Task task,
-                                         const NodeView* live,
-                                         const RejoinFacts* facts,
-                                         StreamProblem problem) {
+Async<StandbyFate> Rejoin::resume_stream(const RunningStandby& standby) {
+  const auto& task = standby.task;
+  const auto* live = standby.live;
   const bool changed = co_await prepare_connection(task.upstream);
   if (changed) co_return co_await change_upstream(task);
   // PostgreSQL connects again only after it has replayed the WAL that it has. If a query holds up the
@@ -305,19 +303,20 @@ Async<StandbyFate> Rejoin::resume_stream(ha::Task task,
   // leader has not continued that timeline, PostgreSQL refuses the leader's. A restart removes the
   // history file: see TimelineMarks::remove_unused().
   const bool waits =
-      live != nullptr && !live->streaming && !live->replays && !problem.needs_archive;
+      live != nullptr && !live->streaming && !live->replays && !standby.problem.needs_archive;
   const bool restarted =
-      restarted_for_ == facts->upstream_timeline && restart_of_ != postmaster_.pid();
+      restarted_for_ == standby.facts.upstream_timeline && restart_of_ != postmaster_.pid();
   if (waits && !task.upstream.remote && !restarted &&
-      parts_.marks.knows_abandoned(facts->upstream_history, facts->upstream_timeline)) {
+      parts_.marks.knows_abandoned(standby.facts.upstream_history,
+                                   standby.facts.upstream_timeline)) {
     // Restart only once, because each start may restore the history file from the archive again.
-    restarted_for_ = facts->upstream_timeline;
+    restarted_for_ = standby.facts.upstream_timeline;
     restart_of_ = postmaster_.pid();
     log_.info("restarting PostgreSQL: it follows a timeline that {} has not continued",
               task.upstream.name.str());
     co_return StandbyFate::must_stop;
   }
-  co_return co_await repair_stream(task, live, facts, problem);
+  co_return co_await repair_stream(standby);
 }
 
 // Creates this server's slot on the upstream if it is missing. True if the connection must change: the
@@ -331,25 +330,24 @@ boost::asio::awaitable<bool> Rejoin::prepare_connection(ha::Upstream upstream) {
 }
 
 // For a standby that can follow its upstream, but does not stream.
-Async<StandbyFate> Rejoin::repair_stream(ha::Task task,
-                                         const NodeView* live,
-                                         const RejoinFacts* facts,
-                                         StreamProblem problem) {
+Async<StandbyFate> Rejoin::repair_stream(const RunningStandby& standby) {
+  const auto& task = standby.task;
+  const auto* live = standby.live;
   const auto now = tasks_.followed_now();
   // If the upstream has removed the next WAL, it refuses each connection. Then none of them hangs.
-  if (live != nullptr && is_idle(*live) && !problem.needs_archive &&
+  if (live != nullptr && is_idle(*live) && !standby.problem.needs_archive &&
       end_old_receiver(postmaster_.pid(), clock_.now())) {
     log_.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
     co_return StandbyFate::runs_on;
   }
 
   const bool paused = live != nullptr && live->replay_paused;
-  const bool unusable = task.upstream.remote && !facts->upstream_problem.empty();
+  const bool unusable = task.upstream.remote && !standby.facts.upstream_problem.empty();
   // A position on an older timeline can be higher than ours.
-  const bool lags =
-      (task.upstream.remote || dynamic_.standby_cluster) && live != nullptr &&
-      facts->upstream_problem.empty() &&
-      (facts->upstream_flush < live->last_lsn() || facts->upstream_timeline < live->timeline);
+  const bool lags = (task.upstream.remote || dynamic_.standby_cluster) && live != nullptr &&
+                    standby.facts.upstream_problem.empty() &&
+                    (standby.facts.upstream_flush < live->last_lsn() ||
+                     standby.facts.upstream_timeline < live->timeline);
   // The stream may have begun since the observation that has led to this rejoin.
   if (live != nullptr && gets_new_wal(*live) && !lags && !unusable) co_return StandbyFate::runs_on;
 
@@ -369,9 +367,9 @@ Async<StandbyFate> Rejoin::repair_stream(ha::Task task,
     co_await parts_.archive.hide_new_timelines(task);
     // Only the archive has the WAL that this server needs, so let a slow one finish.
     Duration patience = 30s;
-    if (problem.needs_archive) patience = 5min;
+    if (standby.problem.needs_archive) patience = 5min;
     parts_.archive.end_slow_restore(startup_process_of(postmaster_.pid()).pid, patience);
-    if (unusable) co_return Error(errc::unavailable, facts->upstream_problem);
+    if (unusable) co_return Error(errc::unavailable, standby.facts.upstream_problem);
     if (lags)
       co_return Error(errc::unavailable,
                       fmt::format("{} lacks WAL of this server. This server streams again "
@@ -399,7 +397,7 @@ Async<StandbyFate> Rejoin::repair_stream(ha::Task task,
     co_return Error(errc::unavailable,
                     fmt::format("{} can be followed, but this server does not stream from it: {}",
                                 task.upstream.name.str(),
-                                cause_and_cure(options_, problem, live, std::move(why))));
+                                cause_and_cure(options_, standby.problem, live, std::move(why))));
   }
 
   log_.warning(
