@@ -201,7 +201,7 @@ Outcome Recovery::run_watched(const Words& command) {
   how.ends_with_parent = true;
   // A role's own settings must not limit a session, and no event trigger may run.
   how.environment["PGOPTIONS"] =
-      spilo::without_timeouts(data_major(data_dir())) +
+      spilo::internal_session_options(data_major(data_dir())) +
       " -c default_transaction_read_only=off -c session_replication_role=replica";
   tool_ = start_process(command, how);
   std::optional<int> status;

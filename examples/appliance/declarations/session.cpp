@@ -36,9 +36,9 @@ Session::Session(const Server& server, const std::string& database)
     : server_(server),
       target_(local_target(server) + " client_encoding=UTF8 " +
               connection_setting("dbname", database) +
-              connection_setting(
-                  "options",
-                  spilo::without_timeouts(data_major(server.data_dir)) + " " + safe_options)) {}
+              connection_setting("options",
+                                 spilo::internal_session_options(data_major(server.data_dir)) +
+                                     " " + safe_options)) {}
 
 Outcome Session::call(const std::string& sql, const Words& more, const std::string& input) const {
   auto command = psql(server_, target_, sql);

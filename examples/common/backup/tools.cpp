@@ -118,7 +118,7 @@ bool leads(const Server& server) {
 
 void set_login(const Server& server) {
   // pgBackRest waits for a checkpoint in one statement, and is idle while it copies the files.
-  ::setenv("PGOPTIONS", spilo::without_timeouts(data_major(server.data_dir)).c_str(), 1);
+  ::setenv("PGOPTIONS", spilo::internal_session_options(data_major(server.data_dir)).c_str(), 1);
   // The rules in pg_hba can require a password on the socket, too.
   if (!server.password.empty()) ::setenv("PGPASSWORD", server.password.c_str(), 1);
   if (!server.login) return;

@@ -8,7 +8,7 @@ namespace spilo {
 // Options for libpq that switch off each timeout of PostgreSQL `major`, and the server module's wait
 // for the standbys before an answer. A later option for the same timeout overrides them. 0: only the
 // timeouts that all versions have.
-inline std::string without_timeouts(int major) {
+inline std::string internal_session_options(int major) {
   std::string out =
       "-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0";
   out += " -c spilo.internal=on";

@@ -149,7 +149,8 @@ Async<void> NewCluster::run_post_bootstrap() {
   for (const auto& [variable, key] : {std::pair("PGHOST", "host"), std::pair("PGPORT", "port")})
     if (const auto* value = params.find(key)) command.env(variable, *value);
   command.env("PGPASSFILE", places_.passfile());
-  command.env("PGOPTIONS", without_timeouts(programs_.major()) + " -c synchronous_commit=local");
+  command.env("PGOPTIONS",
+              internal_session_options(programs_.major()) + " -c synchronous_commit=local");
   // The script outlives an agent that is killed. With this mark, the next agent ends it.
   command.env(writes_to, post_bootstrap_mark(places_.data_dir()));
   say_("running post_bootstrap");

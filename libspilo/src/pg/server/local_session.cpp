@@ -53,7 +53,7 @@ ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_ti
           fmt::format("{} -c statement_timeout={} -c search_path=pg_catalog "
                       "-c pg_stat_statements.track=none -c lc_messages=C -c role=none "
                       "-c synchronous_commit=local -c default_transaction_read_only=off {}{}",
-                      without_timeouts(major),
+                      internal_session_options(major),
                       statement_timeout ? options_.answer_limit / 1ms : 0,
                       isolation_option,
                       has_login_triggers ? " -c event_triggers=off" : ""));

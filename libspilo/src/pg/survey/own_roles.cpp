@@ -59,7 +59,7 @@ Async<void> try_login_to(const OtherServers& others,
   ha::Upstream server;
   server.conn_url = std::move(conn_url);
   auto login = others.params_for(server, account);
-  if (replicates) login.set("replication", "true").set("options", without_timeouts(0));
+  if (replicates) login.set("replication", "true").set("options", internal_session_options(0));
   const auto opened = co_await Connection::open(clock, std::move(login), deadline);
   if (opened.has_value()) co_return Result<void>{};
 

@@ -115,7 +115,7 @@ std::optional<ConnectParams> survey_login(const PgOptions& options) {
   out.set("application_name", "libspilo doctor").set("client_encoding", "UTF8");
   out.set(
       "options",
-      without_timeouts(std::atoi(version->c_str())) +
+      internal_session_options(std::atoi(version->c_str())) +
           fmt::format(" -c statement_timeout=5s -c search_path=pg_catalog -c role=none -c jit=off "
                       "-c standard_conforming_strings=on -c default_transaction_read_only=on {}{}",
                       isolation_option,

@@ -12,7 +12,7 @@ using namespace std::chrono_literals;
 
 std::string upgrade_session_options(int major) {
   std::string out =
-      without_timeouts(major) +
+      internal_session_options(major) +
       " -c session_preload_libraries= -c local_preload_libraries= -c role=none "
       "-c lock_timeout=10s "
       "-c temp_file_limit=-1 -c exit_on_error=off -c jit=off -c search_path=pg_catalog "

@@ -191,7 +191,7 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
   // Only a superuser may skip login triggers. Such a trigger may write, and its commit must not wait
   // for this node, which is no standby yet.
   out.set("options",
-          without_timeouts(programs_.major()) + " " + isolation_option +
+          internal_session_options(programs_.major()) + " " + isolation_option +
               " -c synchronous_commit=local" + (superuser ? " -c role=none" : "") +
               (superuser && programs_.major() >= 17 ? " -c event_triggers=off" : ""));
   out.set("connect_timeout", "10");
@@ -203,7 +203,7 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
 // it does not know.
 ConnectParams OtherServers::replication_login(const ha::Upstream& upstream) const {
   auto out = params_for(upstream, options_.replication);
-  out.set("replication", "true").set("options", without_timeouts(0));
+  out.set("replication", "true").set("options", internal_session_options(0));
   return out;
 }
 
