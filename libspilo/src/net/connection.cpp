@@ -29,47 +29,6 @@ namespace {
 using asio::ip::tcp;
 using boost::system::error_code;
 
-class PlainConnection final : public Connection {
- public:
-  explicit PlainConnection(tcp::socket socket) : socket_(std::move(socket)) {}
-  asio::awaitable<Io> read_some(asio::mutable_buffer into) override {
-    const auto result = co_await socket_.async_read_some(into, as_result);
-    co_return Io{std::get<0>(result), std::get<1>(result)};
-  }
-  asio::awaitable<Io> write(asio::const_buffer from) override {
-    const auto result = co_await asio::async_write(socket_, from, as_result);
-    co_return Io{std::get<0>(result), std::get<1>(result)};
-  }
-  tcp::socket& socket() noexcept override { return socket_; }
-
- private:
-  tcp::socket socket_;
-};
-
-class TlsConnection final : public Connection {
- public:
-  TlsConnection(tcp::socket socket, std::shared_ptr<asio::ssl::context> context)
-      : context_(std::move(context)), stream_(std::move(socket), *context_) {}
-  asio::awaitable<Io> read_some(asio::mutable_buffer into) override {
-    const auto result = co_await stream_.async_read_some(into, as_result);
-    co_return Io{std::get<0>(result), std::get<1>(result)};
-  }
-  asio::awaitable<Io> write(asio::const_buffer from) override {
-    const auto result = co_await asio::async_write(stream_, from, as_result);
-    co_return Io{std::get<0>(result), std::get<1>(result)};
-  }
-  tcp::socket& socket() noexcept override { return stream_.next_layer(); }
-  const X509* server_certificate() noexcept override {
-    const auto* chain = ::SSL_get_peer_cert_chain(stream_.native_handle());
-    return chain == nullptr ? nullptr : sk_X509_value(chain, 0);
-  }
-  asio::ssl::stream<tcp::socket>& stream() noexcept { return stream_; }
-
- private:
-  std::shared_ptr<asio::ssl::context> context_;
-  asio::ssl::stream<tcp::socket> stream_;
-};
-
 // If the name service has not answered by then, use the addresses of its last answer.
 constexpr Duration known_address_after = std::chrono::milliseconds(100);
 // keep_address() asks for the address again after this time.
@@ -92,7 +51,7 @@ std::string file_state(const std::string& path) {
                      status.st_ino);
 }
 
-Result<std::shared_ptr<asio::ssl::context>> make_context(const TlsOptions& tls) {
+Result<TlsContext> make_context(const TlsOptions& tls) {
   auto context = std::make_shared<asio::ssl::context>(asio::ssl::context::tls_client);
   SSL_CTX_set_min_proto_version(context->native_handle(), TLS1_2_VERSION);
   // Release the buffers of idle connections to save memory. They are allocated again when needed.
@@ -125,6 +84,34 @@ Result<std::shared_ptr<asio::ssl::context>> make_context(const TlsOptions& tls) 
 }
 
 }  // namespace
+
+Connection::Connection(tcp::socket socket, TlsContext context)
+    : socket_(std::move(socket)), context_(std::move(context)) {
+  if (context_) tls_ = std::make_unique<TlsStream>(socket_, *context_);
+}
+
+asio::awaitable<Io> Connection::read_some(asio::mutable_buffer into) {
+  std::tuple<error_code, std::size_t> result;
+  if (tls_)
+    result = co_await tls_->async_read_some(into, as_result);
+  else
+    result = co_await socket_.async_read_some(into, as_result);
+  co_return Io{std::get<0>(result), std::get<1>(result)};
+}
+
+asio::awaitable<Io> Connection::write(asio::const_buffer from) {
+  std::tuple<error_code, std::size_t> result;
+  if (tls_)
+    result = co_await asio::async_write(*tls_, from, as_result);
+  else
+    result = co_await asio::async_write(socket_, from, as_result);
+  co_return Io{std::get<0>(result), std::get<1>(result)};
+}
+
+const X509* Connection::server_certificate() const noexcept {
+  const auto* chain = tls_ ? ::SSL_get_peer_cert_chain(tls_->native_handle()) : nullptr;
+  return chain == nullptr ? nullptr : sk_X509_value(chain, 0);
+}
 
 bool Connection::usable() noexcept {
   char byte = 0;
@@ -381,25 +368,24 @@ Async<std::unique_ptr<Connection>> Connector::connect_to(Url endpoint, tcp::endp
                  symptom_of_connect(ec));
   };
   if (const auto ec = std::get<0>(connected)) co_return failed(errc::unavailable, "connect", ec);
-  if (!endpoint.tls())
-    co_return std::unique_ptr<Connection>(std::make_unique<PlainConnection>(std::move(socket)));
+  if (!endpoint.tls()) co_return std::make_unique<Connection>(std::move(socket), nullptr);
 
   const auto loaded = load_tls();
   if (!tls_) co_return loaded.error().in(endpoint.origin());
-  auto secured = std::make_unique<TlsConnection>(std::move(socket), tls_);
+  auto secured = std::make_unique<Connection>(std::move(socket), tls_);
   const auto& wanted = options_.tls.server_name;
   const std::string name = wanted.empty() ? endpoint.host() : wanted;
   // Server name indication (SNI) is only for names. Some servers reject an IP address in it.
-  if (!is_literal(name)) SSL_set_tlsext_host_name(secured->stream().native_handle(), name.c_str());
+  if (!is_literal(name)) SSL_set_tlsext_host_name(secured->tls()->native_handle(), name.c_str());
   error_code ec;
   if (options_.tls.verify && options_.tls.verify_host)
-    secured->stream().set_verify_callback(asio::ssl::host_name_verification(name), ec);
+    secured->tls()->set_verify_callback(asio::ssl::host_name_verification(name), ec);
   const auto greeted =
-      co_await secured->stream().async_handshake(asio::ssl::stream_base::client, as_result);
+      co_await secured->tls()->async_handshake(asio::ssl::stream_base::client, as_result);
   std::string more;
   if (is_no_tls(std::get<0>(greeted))) more = " (the server does not speak TLS there)";
   if (is_verify_failure(std::get<0>(greeted))) {
-    more = certificate_problem(secured->stream().native_handle(), name);
+    more = certificate_problem(secured->tls()->native_handle(), name);
     // Read all files again for the next connection: the system's authorities may have changed.
     tls_files_state_.clear();
   }
@@ -407,7 +393,7 @@ Async<std::unique_ptr<Connection>> Connector::connect_to(Url endpoint, tcp::endp
     co_return failed(is_certificate_refused(error) ? errc::denied : errc::unavailable,
                      fmt::format("TLS handshake with {}{}", name, more),
                      error);
-  co_return std::unique_ptr<Connection>(std::move(secured));
+  co_return std::move(secured);
 }
 
 void Connector::leave(const Url& endpoint) {

@@ -1,11 +1,12 @@
-// Sockets with or without TLS behind one interface, so that the HTTP code is compiled once. Private
-// to net/.
+// Sockets with or without TLS, so that the HTTP code is compiled once. Private to net/ and rest/.
 #pragma once
 
 #include <boost/asio/as_tuple.hpp>
 #include <boost/asio/awaitable.hpp>
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/ssl/context.hpp>
+#include <boost/asio/ssl/stream.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <cstddef>
@@ -15,12 +16,6 @@
 #include <vector>
 
 #include "net/http.hpp"
-
-struct x509_st;  // OpenSSL's X509
-
-namespace boost::asio::ssl {
-class context;
-}
 
 namespace spilo::net {
 
@@ -32,17 +27,33 @@ struct Io {  // trivially destructible, hence safe beside co_await
   std::size_t bytes = 0;
 };
 
+using TlsContext = std::shared_ptr<boost::asio::ssl::context>;
+
+// To end a running operation, call socket().cancel(). The operation then returns operation_aborted,
+// and the connection stays usable.
 class Connection {
  public:
-  virtual ~Connection() = default;
-  virtual boost::asio::awaitable<Io> read_some(boost::asio::mutable_buffer into) = 0;
-  virtual boost::asio::awaitable<Io> write(boost::asio::const_buffer from) = 0;  // writes all bytes
-  virtual boost::asio::ip::tcp::socket& socket() noexcept = 0;
-  virtual const x509_st* server_certificate() noexcept { return nullptr; }
+  using TlsStream = boost::asio::ssl::stream<boost::asio::ip::tcp::socket&>;
+
+  // Without a context, the connection has no TLS. Otherwise the caller starts the handshake.
+  Connection(boost::asio::ip::tcp::socket socket, TlsContext context);
+  Connection(const Connection&) = delete;
+  Connection& operator=(const Connection&) = delete;
+
+  boost::asio::awaitable<Io> read_some(boost::asio::mutable_buffer into);
+  boost::asio::awaitable<Io> write(boost::asio::const_buffer from);  // writes all bytes
+  boost::asio::ip::tcp::socket& socket() noexcept { return socket_; }
+  TlsStream* tls() const noexcept { return tls_.get(); }  // null without TLS
+  const X509* server_certificate() const noexcept;
   // False if the server has closed the connection, or has sent data although there was no request.
   bool usable() noexcept;
 
   TimePoint idle_since{};
+
+ private:
+  boost::asio::ip::tcp::socket socket_;
+  TlsContext context_;
+  std::unique_ptr<TlsStream> tls_;
 };
 
 // True if the peer refused our certificate. Callers report this as errc::denied, because the peer
@@ -85,7 +96,7 @@ class Connector : public std::enable_shared_from_this<Connector> {
   boost::asio::any_io_executor executor_;
   Clock& clock_;
   HttpClientOptions options_;
-  std::shared_ptr<boost::asio::ssl::context> tls_;
+  TlsContext tls_;
   std::string tls_files_state_;  // times and sizes of the files that tls_ was made from
   std::map<std::string, std::shared_ptr<Lookup>> lookups_;
   std::map<std::string, Addresses> known_;  // last answers, used while the name service is down

@@ -9,6 +9,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -68,6 +69,9 @@ enum class Effect {
 };
 
 using HttpHeaders = std::vector<std::pair<std::string, std::string>>;
+// The value of the first header with this name, in upper or lower case.
+std::optional<std::string_view> find_header(const HttpHeaders& headers,
+                                            std::string_view name) noexcept;
 
 // The request and the response are classes with constructors, not aggregates: g++ 12 destroys a
 // temporary aggregate twice if it stands beside co_await (see ports/async.hpp).

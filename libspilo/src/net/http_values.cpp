@@ -1,22 +1,17 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/beast/core/string.hpp>
 #include <boost/url/parse.hpp>
 #include <boost/url/url_view.hpp>
 #include <charconv>
 
 #include "core/base64.hpp"
+#include "model/spelling.hpp"
 #include "net/http.hpp"
 
 namespace spilo::net {
 namespace {
-
-char lower(char c) {
-  return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-}
-bool same_name(std::string_view a, std::string_view b) {
-  return std::ranges::equal(a, b, {}, lower, lower);
-}
 
 // True for a host name, an IPv4 address, or an IPv6 address with or without a zone. The check is
 // needed because a %-encoded host can contain any character, even a line end.
@@ -45,8 +40,7 @@ Result<Url> Url::parse(std::string_view text) {
                              parsed.error().message()));
   const boost::urls::url_view view = *parsed;
   Url url;
-  std::string scheme(view.scheme().begin(), view.scheme().end());
-  std::ranges::transform(scheme, scheme.begin(), lower);
+  const auto scheme = lower_case({view.scheme().data(), view.scheme().size()});
   if (scheme != "http" && scheme != "https")
     return Error(errc::invalid_argument,
                  fmt::format("the scheme of a URL must be http or https, not \"{}\"", scheme));
@@ -117,9 +111,14 @@ HttpResponse::HttpResponse(int status, HttpHeaders headers, std::string body)
     : status_(status), headers_(std::move(headers)), body_(std::move(body)) {}
 
 std::string_view HttpResponse::header(std::string_view name) const noexcept {
-  for (const auto& [key, value] : headers_)
-    if (same_name(key, name)) return value;
-  return {};
+  return find_header(headers_, name).value_or("");
+}
+
+std::optional<std::string_view> find_header(const HttpHeaders& headers,
+                                            std::string_view name) noexcept {
+  for (const auto& [key, value] : headers)
+    if (boost::beast::iequals({key.data(), key.size()}, {name.data(), name.size()})) return value;
+  return std::nullopt;
 }
 
 }  // namespace spilo::net

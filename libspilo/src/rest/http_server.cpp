@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
 #include <poll.h>
 #include <sys/socket.h>
 
@@ -79,6 +80,14 @@ bool is_abandoned(asio::ip::tcp::socket& socket) {
          info.tcpi_state != TCP_ESTABLISHED && info.tcpi_last_data_recv >= waited_ms;
 }
 
+// If there is a certificate, it is valid: with SSL_VERIFY_PEER an invalid one fails the handshake.
+bool has_client_certificate(SSL* handle) noexcept {
+  X509* certificate = SSL_get_peer_certificate(handle);
+  if (certificate == nullptr) return false;
+  X509_free(certificate);
+  return SSL_get_verify_result(handle) == X509_V_OK;
+}
+
 Request::UserLookup user_lookup(const asio::ip::tcp::socket& socket) {
   error_code client_gone;
   error_code closed;
@@ -91,15 +100,11 @@ Request::UserLookup user_lookup(const asio::ip::tcp::socket& socket) {
 }  // namespace
 
 std::string_view Request::header(std::string_view name) const noexcept {
-  for (const auto& [key, value] : http_.headers())
-    if (beast::iequals({key.data(), key.size()}, {name.data(), name.size()})) return value;
-  return {};
+  return net::find_header(http_.headers(), name).value_or("");
 }
 
 bool Request::has_header(std::string_view name) const noexcept {
-  return std::any_of(http_.headers().begin(), http_.headers().end(), [name](const auto& header) {
-    return beast::iequals({header.first.data(), header.first.size()}, {name.data(), name.size()});
-  });
+  return net::find_header(http_.headers(), name).has_value();
 }
 
 asio::awaitable<net::HttpResponse> HttpHandler::admit(Request) {
@@ -135,27 +140,28 @@ struct Session::Incoming {
       out.header(std::string(field.name_string()), std::string(field.value()));
     return Request(std::move(out),
                    session.peer_,
-                   session.transport_->tls(),
+                   session.connection_.tls() != nullptr,
                    session.client_certificate_,
                    session.user_);
   }
   http::request_parser<http::string_body> parser;
 };
 
-Session::Session(std::unique_ptr<Transport> transport,
+Session::Session(asio::ip::tcp::socket client,
+                 net::TlsContext tls,
                  std::string peer,
                  const HttpServerOptions& options,
                  HttpHandler& handler,
                  Clock& clock,
                  const Logger& logger)
-    : transport_(std::move(transport)),
+    : connection_(std::move(client), std::move(tls)),
       peer_(std::move(peer)),
-      user_(user_lookup(transport_->socket())),
+      user_(user_lookup(connection_.socket())),
       options_(options),
       handler_(handler),
       clock_(clock),
       logger_(logger),
-      timer_(transport_->socket().get_executor()) {}
+      timer_(connection_.socket().get_executor()) {}
 
 void Session::arm(Duration limit) {
   late_ = false;
@@ -166,7 +172,7 @@ void Session::arm(Duration limit) {
     if (ec || self == nullptr || self->armed_ != turn) return;
     self->late_ = true;
     error_code ignored;
-    self->transport_->socket().cancel(ignored);
+    self->connection_.socket().cancel(ignored);
   });
 }
 
@@ -194,7 +200,7 @@ void Session::give_way() {
 void Session::abort() {
   aborted_ = true;
   error_code ignored;
-  transport_->socket().cancel(ignored);
+  connection_.socket().cancel(ignored);
 }
 
 asio::awaitable<void> Session::run() {
@@ -203,13 +209,16 @@ asio::awaitable<void> Session::run() {
   co_await asio::this_coro::throw_if_cancelled(false);
   if (aborted_) co_return;  // aborted before it began
   arm(options_.head_timeout);
-  const error_code ec = co_await transport_->handshake();
-  if (ec) {
-    if (!aborted_) logger_.debug("restapi: TLS handshake with {}: {}", peer_, ec.message());
-    disarm();
-    co_return;
+  if (auto* tls = connection_.tls()) {
+    const auto greeted =
+        co_await tls->async_handshake(asio::ssl::stream_base::server, net::as_result);
+    if (const auto ec = std::get<0>(greeted)) {
+      if (!aborted_) logger_.debug("restapi: TLS handshake with {}: {}", peer_, ec.message());
+      disarm();
+      co_return;
+    }
+    client_certificate_ = has_client_certificate(tls->native_handle());
   }
-  client_certificate_ = transport_->client_certificate();
   while (!aborted_) {
     const bool more = co_await serve_one();
     if (!more) break;
@@ -224,9 +233,9 @@ asio::awaitable<bool> Session::fill() {
   if (late_ || aborted_) co_return false;
   const std::size_t before = buffer_.size();
   buffer_.resize(before + read_bytes);
-  auto outcome = co_await transport_->read_some(buffer_.data() + before, read_bytes);
-  buffer_.resize(before + (outcome.first ? 0 : outcome.second));
-  co_return !outcome.first && !aborted_;
+  const auto io = co_await connection_.read_some(asio::buffer(buffer_.data() + before, read_bytes));
+  buffer_.resize(before + (io.ec ? 0 : io.bytes));
+  co_return !io.ec && !aborted_;
 }
 
 asio::awaitable<bool> Session::read_head(Incoming& incoming) {
@@ -260,8 +269,9 @@ asio::awaitable<bool> Session::read_body(Incoming& incoming) {
   arm(options_.body_timeout);
   const auto& message = incoming.parser.get();
   if (beast::iequals(message[http::field::expect], "100-continue") && message.version() >= 11) {
-    const error_code ec = co_await transport_->write("HTTP/1.1 100 Continue\r\n\r\n");
-    if (ec) co_return false;
+    constexpr std::string_view go_on = "HTTP/1.1 100 Continue\r\n\r\n";
+    const auto io = co_await connection_.write(asio::buffer(go_on.data(), go_on.size()));
+    if (io.ec) co_return false;
   }
   for (;;) {
     error_code ec;
@@ -322,7 +332,7 @@ asio::awaitable<bool> Session::serve_one() {
   // The client may have sent the request to another node since, and may have undone it.
   const auto method = incoming.parser.get().method();
   if (method != http::verb::get && !head_only && method != http::verb::options &&
-      is_abandoned(transport_->socket())) {
+      is_abandoned(connection_.socket())) {
     logger_.warning("restapi: ignoring {} {}, because its client at {} has given up waiting",
                     std::string(incoming.parser.get().method_string()),
                     std::string(incoming.parser.get().target()),
@@ -365,9 +375,9 @@ std::string Session::serialize(const net::HttpResponse& response, bool head_only
 asio::awaitable<bool> Session::send(net::HttpResponse response, bool head_only, bool keep) {
   const std::string text = serialize(response, head_only, keep);
   arm(options_.write_timeout);
-  const error_code ec = co_await transport_->write(text);
+  const auto io = co_await connection_.write(asio::buffer(text));
   disarm();
-  co_return !ec && keep && !finishing_ && !aborted_;
+  co_return !io.ec && keep && !finishing_ && !aborted_;
 }
 
 asio::awaitable<void> Session::refuse(int status, std::string sentence) {
@@ -383,7 +393,10 @@ asio::awaitable<void> Session::refuse(int status, std::string sentence) {
 // client's input for a moment.
 asio::awaitable<void> Session::close_gently() {
   arm(linger_time);
-  co_await transport_->shut_down();
+  // Sends close_notify, and waits for that of the client.
+  if (connection_.tls() != nullptr) co_await connection_.tls()->async_shutdown(net::as_result);
+  error_code ignored;
+  socket().shutdown(asio::socket_base::shutdown_send, ignored);
   std::size_t swallowed = 0;
   while (swallowed < linger_bytes_max) {
     buffer_.clear();

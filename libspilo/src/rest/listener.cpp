@@ -18,6 +18,7 @@
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
 #include "session.hpp"
+#include "tls_context.hpp"
 
 namespace spilo::rest {
 namespace {
@@ -199,7 +200,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
   }
 
   Result<void> reload(HttpServerOptions next) {
-    TlsContext context;
+    net::TlsContext context;
     if (next.tls) {
       auto made = make_tls_context(*next.tls);
       if (!made) return made.error();
@@ -236,7 +237,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
   void start(tcp::socket socket) {
     auto peer = address_text(socket);
     auto session = std::make_shared<Session>(
-        make_transport(std::move(socket), tls), std::move(peer), options, handler, clock, logger);
+        std::move(socket), tls, std::move(peer), options, handler, clock, logger);
     sessions.push_back(session);
     auto done = [self = shared_from_this(), session](std::exception_ptr failure) {
       self->ended(session, failure);
@@ -272,7 +273,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
     }
     // All accept loops share the timer, and a new expiry would wake the others.
     if (room.expiry() <= asio::steady_timer::clock_type::now()) room.expires_after(look_for_room);
-    co_await room.async_wait(as_result);
+    co_await room.async_wait(net::as_result);
   }
 
   // A full server makes the client wait, and never refuses it: a load balancer would take a refusal
@@ -314,7 +315,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
 
   asio::awaitable<void> accept_on(tcp::acceptor& acceptor) {
     while (!stopping && acceptor.is_open()) {
-      auto outcome = co_await acceptor.async_accept(as_result);
+      auto outcome = co_await acceptor.async_accept(net::as_result);
       const error_code ec = std::get<0>(outcome);
       if (stopping) break;
       if (!ec) {
@@ -355,7 +356,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
   HttpServerOptions options;
   HttpHandler& handler;
   Logger logger;
-  TlsContext tls;
+  net::TlsContext tls;
   std::list<tcp::acceptor> acceptors;            // the sockets for earlier addresses are closed
   std::list<std::shared_ptr<Session>> sessions;  // the first ones are the next to make room
   std::size_t accepting = 0;                     // running accept loops
@@ -417,7 +418,7 @@ asio::awaitable<void> HttpServer::run() {
   for (auto& acceptor : impl->acceptors) impl->accept_from(acceptor);
   while (!impl->stopping || impl->accepting + impl->sessions.size() > 0) {
     impl->changed.expires_at(asio::steady_timer::time_point::max());
-    co_await impl->changed.async_wait(as_result);
+    co_await impl->changed.async_wait(net::as_result);
     const auto state = co_await asio::this_coro::cancellation_state;
     if (state.cancelled() != asio::cancellation_type::none) {
       // The caller has cancelled run(), so shut down the server. The loop must still wait for the

@@ -4,17 +4,18 @@
 #include <boost/asio/cancellation_signal.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <memory>
-#include <optional>
 #include <string>
 
-#include "transport.hpp"
+#include "net/connection.hpp"
+#include "rest/http_server.hpp"
 
 namespace spilo::rest {
 
 class Session : public std::enable_shared_from_this<Session> {
  public:
   // All referenced objects must outlive the session.
-  Session(std::unique_ptr<Transport> transport,
+  Session(boost::asio::ip::tcp::socket client,
+          net::TlsContext tls,
           std::string peer,
           const HttpServerOptions& options,
           HttpHandler& handler,
@@ -23,7 +24,7 @@ class Session : public std::enable_shared_from_this<Session> {
 
   boost::asio::awaitable<void> run();
 
-  boost::asio::ip::tcp::socket& socket() noexcept { return transport_->socket(); }
+  boost::asio::ip::tcp::socket& socket() noexcept { return connection_.socket(); }
   // Ends the session after its next answer.
   void end_keep_alive() noexcept { finishing_ = true; }
   // Ends the session as soon as it would have to wait for its client. A request that has arrived
@@ -50,7 +51,7 @@ class Session : public std::enable_shared_from_this<Session> {
   void arm(Duration limit);
   void disarm();
 
-  std::unique_ptr<Transport> transport_;
+  net::Connection connection_;
   std::string peer_;
   Request::UserLookup user_;
   const HttpServerOptions& options_;
