@@ -5,17 +5,15 @@
 #include <netinet/in.h>
 
 #include <algorithm>
-#include <charconv>
+
+#include "core/numbers.hpp"
 
 namespace spilo::config {
 namespace {
 
 std::optional<int> port_number(std::string_view text) {
-  int port = 0;
-  const auto* end = text.data() + text.size();
-  const auto [stop, failure] = std::from_chars(text.data(), end, port);
-  if (failure != std::errc{} || stop != end || port < 1 || port > 65535) return {};
-  return port;
+  const auto port = exact_number<int>(text);
+  return port && *port >= 1 && *port <= 65535 ? port : std::nullopt;
 }
 
 // Whether a port follows an IPv6 address without brackets, as in ::1:5432. Patroni always reads the

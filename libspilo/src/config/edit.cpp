@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "config/yaml.hpp"
+#include "core/lines.hpp"
 #include "core/trimmed.hpp"
 
 namespace spilo::config {
@@ -48,16 +49,6 @@ void set_below(json::Value& at,
 }
 
 // ---- the difference of two texts ----
-
-std::vector<std::string_view> lines_of(std::string_view text) {
-  std::vector<std::string_view> out;
-  while (!text.empty()) {
-    const auto end = text.find('\n');
-    out.push_back(text.substr(0, end));
-    text.remove_prefix(end == std::string_view::npos ? text.size() : end + 1);
-  }
-  return out;
-}
 
 struct Edit {
   char mark = ' ';  // ' ', '-' or '+'
@@ -142,7 +133,7 @@ Result<void> apply_parameter(json::Value& config, std::string_view assignment) {
 
 std::string unified_diff(std::string_view before, std::string_view after) {
   constexpr std::size_t around = 3;
-  const auto edits = differences(lines_of(before), lines_of(after));
+  const auto edits = differences(split_lines(before), split_lines(after));
   std::string out;
   std::size_t old_line = 1;
   std::size_t new_line = 1;

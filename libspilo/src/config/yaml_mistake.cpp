@@ -8,6 +8,8 @@
 #include <utility>
 #include <vector>
 
+#include "core/lines.hpp"
+
 namespace spilo::config {
 namespace {
 
@@ -30,13 +32,7 @@ constexpr Lookalike lookalikes[] = {
 
 class Explainer {
  public:
-  explicit Explainer(std::string_view text) {
-    while (!text.empty()) {
-      const auto end = std::min(text.find('\n'), text.size());
-      lines_.push_back(text.substr(0, end));
-      text.remove_prefix(std::min(end + 1, text.size()));
-    }
-  }
+  explicit Explainer(std::string_view text) : lines_(split_lines(text)) {}
 
   YamlMistake explain(YamlMistake found) const {
     // Some messages of yaml-cpp end with a colon and a part of the user's text. Remove this part,

@@ -8,6 +8,8 @@
 #include <optional>
 #include <string>
 
+#include "core/numbers.hpp"
+
 namespace spilo::config {
 namespace {
 
@@ -39,12 +41,7 @@ std::string without_underscores(std::string_view text) {
 }
 
 std::optional<std::int64_t> in_base(std::string_view digits, int base, bool negative) {
-  const auto clean = (negative ? "-" : "") + without_underscores(digits);
-  std::int64_t value = 0;
-  const auto* end = clean.data() + clean.size();
-  const auto [stop, failure] = std::from_chars(clean.data(), end, value, base);
-  if (failure != std::errc{} || stop != end) return {};
-  return value;
+  return exact_number<std::int64_t>((negative ? "-" : "") + without_underscores(digits), base);
 }
 
 // Reads a number in base 60, such as 1:30:00. Every part after the first has one or two digits and

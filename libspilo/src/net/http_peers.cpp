@@ -2,21 +2,12 @@
 
 #include <fmt/format.h>
 
-#include <charconv>
-
 #include "connection.hpp"
+#include "core/numbers.hpp"
 #include "model/codec.hpp"
 
 namespace spilo::net {
 namespace {
-
-// Reads the header `lsn` in the answer to POST /failsafe. It is a decimal number.
-Lsn lsn_of(const HttpResponse& response) noexcept {
-  const auto text = response.header("lsn");
-  std::uint64_t value = 0;
-  const auto outcome = std::from_chars(text.data(), text.data() + text.size(), value);
-  return outcome.ec == std::errc() ? Lsn{value} : Lsn{};
-}
 
 // Returns the beginning of an unexpected answer, to show it in an error message.
 std::string shown(std::string_view body) {
@@ -109,7 +100,7 @@ Async<FailsafeAnswer> HttpPeers::ask_failsafe(NodeName node,
     out.problem = fmt::format("POST {}/failsafe: {}", url->origin(), response.error().text());
     co_return out;
   }
-  out.lsn = lsn_of(*response);
+  out.lsn = Lsn{first_number<std::uint64_t>(response->header("lsn"))};
   out.accepted = response->status() == 200 && response->body() == "Accepted";
   if (!out.accepted)
     out.problem = fmt::format(

@@ -4,9 +4,9 @@
 #include <boost/beast/core/string.hpp>
 #include <boost/url/parse.hpp>
 #include <boost/url/url_view.hpp>
-#include <charconv>
 
 #include "core/base64.hpp"
+#include "core/numbers.hpp"
 #include "model/spelling.hpp"
 #include "net/http.hpp"
 
@@ -59,9 +59,8 @@ Result<Url> Url::parse(std::string_view text) {
   if (const std::string digits(view.port().begin(), view.port().end()); !digits.empty()) {
     // Do not use port_number() of Boost 1.81: a number that is too large wraps around there instead
     // of causing an error.
-    const auto* end = digits.data() + digits.size();
-    const auto [at, ec] = std::from_chars(digits.data(), end, url.port_);
-    if (ec != std::errc() || at != end || url.port_ == 0)
+    url.port_ = exact_number<std::uint16_t>(digits).value_or(0);
+    if (url.port_ == 0)
       return Error(
           errc::invalid_argument,
           fmt::format(

@@ -4,10 +4,10 @@
 #include <openssl/evp.h>
 
 #include <array>
-#include <charconv>
 #include <sstream>
 
 #include "core/base64.hpp"
+#include "core/numbers.hpp"
 #include "net/http_peers.hpp"
 #include "seal.hpp"
 
@@ -15,14 +15,6 @@ namespace spilo::net {
 namespace {
 
 constexpr std::string_view signature_scheme = "Spilo";
-
-std::optional<std::int64_t> parse_signature_time(std::string_view text) noexcept {
-  std::int64_t time = 0;
-  const auto* end = text.data() + text.size();
-  const auto parsed = std::from_chars(text.data(), end, time);
-  if (parsed.ec != std::errc() || parsed.ptr != end) return std::nullopt;
-  return time;
-}
 
 HttpRequest with_authorization(HttpRequest request, std::string value) {
   request.header("Authorization", std::move(value));
@@ -37,7 +29,7 @@ std::optional<Signature> parse_signature(std::string_view authorization) {
   std::string time;
   Signature out;
   words >> scheme >> time >> out.nonce >> out.body_digest >> out.code;
-  const auto number = parse_signature_time(time);
+  const auto number = exact_number<std::int64_t>(time);
   if (!words || scheme != signature_scheme || !number) return std::nullopt;
   out.time_ms = *number;
   return out;
@@ -100,7 +92,7 @@ Async<HttpResponse> request_as(Login login,
   auto first = with_authorization(request, login.sign(request, signature_time(now), *nonce));
   auto answer = co_await client.request(endpoint, std::move(first), deadline);
   if (answer.has_error() || answer->status() != 401) co_return answer;
-  const auto agents_time = parse_signature_time(answer->header(time_header));
+  const auto agents_time = exact_number<std::int64_t>(answer->header(time_header));
   if (!agents_time) co_return answer;
 
   // The client may have sent a repeatable request twice, so its nonce can be used up. Any other

@@ -8,9 +8,9 @@
 #include <boost/asio/experimental/parallel_group.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
-#include <charconv>
 
 #include "body.hpp"
+#include "core/numbers.hpp"
 #include "core/reason.hpp"
 #include "model/codec.hpp"
 #include "model/public_settings.hpp"
@@ -59,12 +59,6 @@ net::HttpResponse not_supported(const Request& request) {
   const std::string path = Target(request.target()).path();
   return error_page(
       501, fmt::format("Server does not support this operation ({} {})", request.method(), path));
-}
-
-std::uint64_t number_or_zero(std::optional<std::string_view> text) noexcept {
-  std::uint64_t value = 0;
-  if (text) std::from_chars(text->data(), text->data() + text->size(), value);
-  return value;
 }
 
 // True if this node is the one that the client wanted to reach. `named`: the value of the header
@@ -263,7 +257,10 @@ RestApi::Reply RestApi::read(Action action, Request request) {
     }
     case Action::show_decisions:
       co_return json_reply(
-          200, why_json(*status, board_.records(), number_or_zero(target.find("since"))));
+          200,
+          why_json(*status,
+                   board_.records(),
+                   first_number<std::uint64_t>(target.find("since").value_or(""))));
     case Action::show_tasks:
       co_return json_reply(200, tasks_json(*status));
     default:

@@ -2,12 +2,12 @@
 // encrypted (see pg::offer_secret()), so the request needs no password.
 #pragma once
 
-#include <charconv>
 #include <functional>
 #include <string>
 #include <string_view>
 #include <utility>
 
+#include "core/numbers.hpp"
 #include "pg/base/files.hpp"
 #include "pg/upgrade/workspace.hpp"
 #include "rest/http_server.hpp"
@@ -38,11 +38,9 @@ class OfferedFiles final : public rest::HttpHandler {
   }
 
   boost::asio::awaitable<net::HttpResponse> answer(std::string target) const {
-    std::uint64_t number = 0;
-    const auto* end = target.data() + target.size();
-    const auto parsed = std::from_chars(target.data() + prefix_.size(), end, number);
-    const auto space = parsed.ec == std::errc{} && parsed.ptr == end ? space_() : std::nullopt;
-    auto part = space ? pg::read_file(space->part(number)) : Error(errc::not_found);
+    const auto number = exact_number<std::uint64_t>(target.substr(prefix_.size()));
+    const auto space = number ? space_() : std::nullopt;
+    auto part = space ? pg::read_file(space->part(*number)) : Error(errc::not_found);
     net::HttpHeaders headers{{"Content-Type", part ? "application/octet-stream" : "text/plain"}};
     co_return net::HttpResponse(
         part ? 200 : 404, std::move(headers), part ? std::move(*part) : "no such file is offered");

@@ -3,13 +3,13 @@
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <charconv>
 #include <filesystem>
 
 #include "base/answer_due.hpp"
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "core/comma_list.hpp"
+#include "core/numbers.hpp"
 #include "model/codec.hpp"
 #include "model/spelling.hpp"
 #include "observe/observer.hpp"
@@ -177,11 +177,6 @@ void add_problem(NodeView& view, std::string_view problem) {
   view.configuration_problem += problem;
 }
 
-int to_number(std::string_view text) {
-  int value = 0;
-  std::from_chars(text.data(), text.data() + text.size(), value);
-  return value;
-}
 Lsn to_lsn(std::string_view text) {
   return parse_lsn(text).value_or(Lsn{});
 }
@@ -267,7 +262,7 @@ Async<void> Observer::ask_connection(Connection* connection, NodeView* view, Tim
     // Only pg_stat_wal_receiver shows a standby's timeline. Without a WAL receiver, no SQL function
     // returns the timeline, and the control file has an old timeline until data are flushed. Then
     // find() asks the server with IDENTIFY_SYSTEM.
-    const bool told = to_number(rows->text(0, Column::received_timeline)) > 0;
+    const bool told = first_number<int>(rows->text(0, Column::received_timeline)) > 0;
     if (told) {
       timelines_.note(*view);
     } else {
@@ -329,7 +324,7 @@ Async<void> Observer::resume_replay() {
 void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings) {
   const bool replica = rows.is_true(0, Column::in_recovery);
   view.role = replica ? NodeView::Role::replica : NodeView::Role::primary;
-  view.server_version = to_number(rows.text(0, Column::server_version));
+  view.server_version = first_number<int>(rows.text(0, Column::server_version));
   configuration_.note_server_version(view.server_version);
   view.start_time = rows.text(0, Column::start_time);
   view.restore_command = rows.text(0, Column::restore_command);
@@ -340,7 +335,7 @@ void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings)
   view.flushed = replica ? Lsn{} : to_lsn(rows.text(0, Column::flushed));
   view.waits_for_disk = rows.is_true(0, Column::waits_for_disk);
   view.gate_open = rows.is_true(0, Column::gate_open);
-  view.gate_wait = std::chrono::milliseconds(to_number(rows.text(0, Column::gate_wait)));
+  view.gate_wait = std::chrono::milliseconds(first_number<int>(rows.text(0, Column::gate_wait)));
   view.just_opened = rows.is_true(0, Column::just_opened);
   view.replayed = replica ? to_lsn(rows.text(0, Column::replayed)) : Lsn{};
   view.upstream_end = replica ? to_lsn(rows.text(0, Column::upstream_end)) : Lsn{};
@@ -350,7 +345,7 @@ void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings)
     if (!task_running_) postmaster_.watch_status();
   } else {
     view.timeline =
-        TimelineId{static_cast<std::uint32_t>(to_number(rows.text(0, Column::timeline)))};
+        TimelineId{static_cast<std::uint32_t>(first_number<int>(rows.text(0, Column::timeline)))};
     postmaster_.forget_receiver();
     postmaster_.forget_status();
   }
@@ -458,7 +453,7 @@ void Observer::take_replay(const Rows& rows, NodeView& view) {
 
 // Whether a standby streams, from which upstream, and on which timeline.
 void Observer::take_stream(const Rows& rows, NodeView& view) {
-  const int receiver = to_number(rows.text(0, Column::receiver_pid));
+  const int receiver = first_number<int>(rows.text(0, Column::receiver_pid));
   // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.
   const bool known = receiver == connected_receiver_;
   const bool connected = (known || rows.is_true(0, Column::stream_began)) &&
@@ -470,7 +465,7 @@ void Observer::take_stream(const Rows& rows, NodeView& view) {
   view.streaming = connected && (known || !replay_.stalled());
   view.may_have_split_record =
       replay_.stalled() || may_end_with_split_record(options_.data_dir, view);
-  if (const int line = to_number(rows.text(0, Column::received_timeline)); line > 0) {
+  if (const int line = first_number<int>(rows.text(0, Column::received_timeline)); line > 0) {
     view.timeline = TimelineId{static_cast<std::uint32_t>(line)};
   } else {
     view.timeline = timelines_.of_wal(view.timeline, std::max(view.received, view.replayed));

@@ -6,12 +6,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
 #include <string_view>
 #include <utility>
 
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "observe/observer.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "wal/log_end.hpp"
@@ -67,10 +67,8 @@ TimelineId timeline_in_title(std::string_view title) {
   const auto at = title.rfind(mark);
   if (at == std::string_view::npos) return {};
   const auto name = title.substr(at + mark.size());
-  std::uint32_t number = 0;
-  if (name.size() == name_length)
-    std::from_chars(name.data(), name.data() + timeline_digits, number, 16);
-  return TimelineId{number};
+  if (name.size() != name_length) return {};
+  return TimelineId{first_number<std::uint32_t>(name.substr(0, timeline_digits), 16)};
 }
 
 // Whether a call of restore_command has run for so long that a promotion would end it.

@@ -12,6 +12,7 @@
 
 #include "base/files.hpp"
 #include "base/long_disk_work.hpp"
+#include "core/lines.hpp"
 #include "datadir/writers.hpp"
 #include "rejoin/kept_copies.hpp"
 
@@ -28,10 +29,7 @@ constexpr const char* complete = "/complete";  // the mark in kept_dir
 // the name. pg_rewind also changes the control file, but does not list it.
 std::vector<std::string> changed_files(std::string_view output) {
   std::vector<std::string> out;
-  while (!output.empty()) {
-    const auto end = output.find('\n');
-    auto line = output.substr(0, end);
-    output.remove_prefix(end == std::string_view::npos ? output.size() : end + 1);
+  for (const auto line : split_lines(output)) {
     const auto colon = line.find(": ");
     const auto action = line.rfind(" (");
     if (colon == std::string_view::npos || action == std::string_view::npos || action < colon + 2 ||

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <charconv>
 #include <chrono>
 #include <cstdio>
 #include <string_view>
@@ -14,6 +13,7 @@
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
 #include "copy/copier.hpp"
+#include "core/numbers.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "datadir/writers.hpp"
 #include "rejoin/rewind_source.hpp"
@@ -69,8 +69,7 @@ std::optional<LogPosition> position_after(std::string_view output, std::string_v
   const auto end = output.find(middle);
   const auto lsn = parse_lsn(output.substr(0, end));
   if (end == std::string_view::npos || !lsn) return std::nullopt;
-  std::uint32_t timeline = 0;
-  std::from_chars(output.data() + end + middle.size(), output.data() + output.size(), timeline);
+  const auto timeline = first_number<std::uint32_t>(output.substr(end + middle.size()));
   return LogPosition{TimelineId{timeline}, *lsn};
 }
 

@@ -22,6 +22,8 @@
 #include "base/files.hpp"
 #include "base/start_program.hpp"
 #include "core/comma_list.hpp"
+#include "core/lines.hpp"
+#include "core/numbers.hpp"
 #include "datadir/server_lock.hpp"
 #include "guard/end_server.hpp"
 #include "pg/datadir/control_file.hpp"
@@ -57,25 +59,14 @@ std::optional<PostmasterFile> read_postmaster_file(const std::string& data_dir) 
   const auto text = read_file(data_dir + "/postmaster.pid");
   if (text.has_error()) return std::nullopt;
   std::vector<std::string> lines;
-  std::string_view rest = *text;
-  while (!rest.empty()) {
-    const auto end = rest.find('\n');
-    std::string line(rest.substr(0, end));
-    while (!line.empty() && line.back() == ' ') line.pop_back();
-    lines.push_back(std::move(line));
-    rest.remove_prefix(end == std::string_view::npos ? rest.size() : end + 1);
-  }
+  for (const auto line : split_lines(*text))
+    lines.emplace_back(line.substr(0, line.find_last_not_of(' ') + 1));
   lines.resize(8);
-  const auto number = [](const std::string& line) {
-    int value = 0;
-    std::from_chars(line.data(), line.data() + line.size(), value);
-    return value;
-  };
   PostmasterFile out;
-  out.pid = number(lines[0]);
+  out.pid = first_number<int>(lines[0]);
   out.single_user = out.pid < 0;  // a single-user backend writes its negative id
   out.pid = std::abs(out.pid);
-  out.port = number(lines[3]);
+  out.port = first_number<int>(lines[3]);
   out.socket_dir = lines[4];
   out.status = lines[7];
   if (out.pid <= 1) return std::nullopt;

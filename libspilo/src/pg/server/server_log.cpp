@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "base/files.hpp"
+#include "core/lines.hpp"
 #include "pg/base/command.hpp"
 
 namespace spilo::pg {
@@ -55,9 +56,7 @@ std::string_view without_command(std::string_view line) {
 std::string messages_of_server(std::string_view text) {
   const bool has_messages = has(text, after_severity);
   std::string out;
-  while (!text.empty()) {
-    const auto line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(line.size() + 1, text.size()));
+  for (const auto line : split_lines(text)) {
     if (!has_messages || has(line, after_severity)) out.append(without_command(line)) += '\n';
   }
   return out;
@@ -70,9 +69,7 @@ std::string telling_lines(std::string_view text) {
   const bool english = has(text, "starting PostgreSQL") || has(text, "system is shut down");
   std::vector<std::string_view> lines;
   std::set<std::string_view> messages;
-  while (!text.empty()) {
-    const auto line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(line.size() + 1, text.size()));
+  for (const auto line : split_lines(text)) {
     const auto message = line.substr(has(line, after_severity) ? line.find(after_severity) : 0);
     if (!line.empty() && (!english || is_telling(line)) && messages.insert(message).second)
       lines.push_back(line);

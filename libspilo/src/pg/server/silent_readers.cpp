@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
 #include <chrono>
 #include <csignal>
 #include <cstdio>
@@ -14,6 +13,7 @@
 
 #include "base/background.hpp"
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "guard/end_server.hpp"
 #include "pg/base/command.hpp"
 #include "pg/datadir/control_file.hpp"
@@ -79,8 +79,7 @@ Async<void> SilentReaders::prepare(Stop stop, TimePoint deadline) {
   if (rows.has_error()) co_return rows.error();
   for (std::size_t row = 0; row < rows->all().size(); ++row) {
     Reader reader;
-    const auto pid = rows->text(row, 0);
-    std::from_chars(pid.data(), pid.data() + pid.size(), reader.walsender);
+    reader.walsender = first_number<pid_t>(rows->text(row, 0));
     reader.name = rows->text(row, 1);
     reader.may_never_finish = rows->is_true(row, 2);
     reader.is_needed =

@@ -10,6 +10,7 @@
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "core/comma_list.hpp"
+#include "core/lines.hpp"
 #include "model/postgresql_keys.hpp"
 #include "model/recovery_parameters.hpp"
 #include "model/shared_parameters.hpp"
@@ -433,10 +434,7 @@ std::string without_recovery_parameters(std::string_view auto_conf,
                                         std::string_view also,
                                         bool keeps_target) {
   std::string out;
-  while (!auto_conf.empty()) {
-    const auto end = auto_conf.find('\n');
-    const auto line = auto_conf.substr(0, end);
-    auto_conf.remove_prefix(end == std::string_view::npos ? auto_conf.size() : end + 1);
+  for (const auto line : split_lines(auto_conf)) {
     const auto begin = line.find_first_not_of(" \t");
     const auto name =
         begin == std::string_view::npos

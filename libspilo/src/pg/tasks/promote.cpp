@@ -1,10 +1,10 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include <charconv>
 #include <csignal>
 #include <utility>
 
+#include "core/numbers.hpp"
 #include "impl.hpp"
 #include "wal/restore_calls.hpp"
 
@@ -12,12 +12,6 @@ namespace spilo::pg {
 using namespace std::chrono_literals;
 
 namespace {
-
-pid_t to_pid(std::string_view text) {
-  pid_t value = 0;
-  std::from_chars(text.data(), text.data() + text.size(), value);
-  return value;
-}
 
 // The SQL condition that the running server has a recovery target.
 std::string has_target() {
@@ -354,7 +348,7 @@ Async<pid_t> PgController::Impl::request_promotion(Connection* connection, TimeP
       "'startup')",
       deadline);
   pid_t startup = 0;
-  if (answer.has_value()) startup = to_pid(answer->text(0, 1));
+  if (answer.has_value()) startup = first_number<pid_t>(answer->text(0, 1));
   // 55000: "recovery is not in progress".
   if (answer.has_error() && connection->sqlstate() != "55000") co_return answer.error();
   co_return startup;

@@ -9,13 +9,13 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <charconv>
 #include <functional>
 #include <map>
 #include <utility>
 #include <vector>
 
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "datadir/linked_places.hpp"
 #include "net/seal.hpp"
 #include "os/file_descriptor.hpp"
@@ -166,12 +166,6 @@ class OfferWriter {
   Offer offer_;
 };
 
-off_t number_in_field(std::string_view field) {
-  off_t number = 0;
-  std::from_chars(field.data(), field.data() + field.size(), number);
-  return number;
-}
-
 Result<void> take_directory(const Workspace& space, std::string_view name) {
   const auto path = fmt::format("{}/{}", space.fresh(), name);
   const bool elsewhere = name == wal_link && !space.wal_place().empty();
@@ -225,9 +219,9 @@ Result<void> take_entry(const Workspace& space,
       if (const auto free = space.check_tablespace(without_links(old())); !free) return free;
       return write_link(path, without_links(old()));
     case OfferEntry::file:
-      return take_file(path, number_in_field(fields[1]), space.directory_mode() & 0640);
+      return take_file(path, first_number<off_t>(fields[1]), space.directory_mode() & 0640);
     case OfferEntry::bytes:
-      return take_bytes(path, number_in_field(fields[1]), fields[2]);
+      return take_bytes(path, first_number<off_t>(fields[1]), fields[2]);
     case OfferEntry::relation:
       return take_relation(path, old(), !fields[2].empty());
     case OfferEntry::changed:
@@ -290,7 +284,7 @@ Result<void> take_part(const Workspace& space,
     rest.remove_prefix(1);
     std::array<std::string_view, 3> fields;
     for (auto& field : fields) {
-      const auto size = static_cast<std::size_t>(number_in_field(rest));
+      const auto size = static_cast<std::size_t>(first_number<off_t>(rest));
       const auto colon = rest.find(':');
       if (colon == rest.npos || size >= rest.size() - colon)
         return Error(errc::protocol, "the leader's offer has an incomplete entry");

@@ -17,6 +17,7 @@
 #include "base/background.hpp"
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "model/codec.hpp"
 #include "model/session_timeouts.hpp"
 #include "pg/datadir/control_file.hpp"
@@ -26,13 +27,6 @@ namespace spilo::pg {
 using namespace std::chrono_literals;
 
 namespace {
-
-std::uint32_t to_timeline(std::string_view text) {
-  std::uint32_t value = 0;
-  for (const char c : text)
-    if (c >= '0' && c <= '9') value = value * 10 + static_cast<std::uint32_t>(c - '0');
-  return value;
-}
 
 // Returns whether the server of `member` leads, if the server at its address has answered `state`.
 // Each standby of a cluster uses a slot with the name of its member, also under Patroni. So the slot
@@ -348,7 +342,7 @@ Async<UpstreamState> OtherServers::ask_host(ha::Upstream upstream,
   if (identity.has_error())
     co_return identity.error().in("ask the upstream " + upstream.name.str());
   out.system_id = SystemId(std::string(identity->text(0, 0)));
-  out.timeline = TimelineId{to_timeline(identity->text(0, 1))};
+  out.timeline = TimelineId{first_number<std::uint32_t>(identity->text(0, 1))};
   out.flush = parse_lsn(identity->text(0, 2)).value_or(Lsn{});
   if (with_history && to_int(out.timeline) > 1) {
     const auto statement = fmt::format("TIMELINE_HISTORY {}", to_int(out.timeline));

@@ -3,6 +3,7 @@
 #include <boost/algorithm/string/trim.hpp>
 #include <charconv>
 
+#include "core/lines.hpp"
 #include "pg/rejoin/rejoin.hpp"
 
 namespace spilo::pg {
@@ -17,10 +18,7 @@ std::vector<TimelineEnd> parse_timeline_history(std::string_view text) {
 std::vector<HistoryLine> parse_history_lines(std::string_view text) {
   const std::vector<HistoryLine> unreadable;
   std::vector<HistoryLine> out;
-  while (!text.empty()) {
-    const auto end = text.find('\n');
-    auto line = text.substr(0, end);
-    text.remove_prefix(end == std::string_view::npos ? text.size() : end + 1);
+  for (auto line : split_lines(text)) {
     const auto begin = line.find_first_not_of(" \t\r");
     if (begin == std::string_view::npos || line[begin] == '#') continue;
     line.remove_prefix(begin);

@@ -12,11 +12,11 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <charconv>
 #include <iterator>
 
 #include "base/bytes.hpp"
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -79,12 +79,9 @@ std::vector<Segment> segments_of(const std::string& directory,
   std::vector<Segment> out;
   for (const auto& name : names_in(directory)) {
     if (name.size() != 24 || (newer ? name < prefix : !name.starts_with(prefix))) continue;
-    std::uint64_t log = 0;
-    std::uint64_t number = 0;
-    std::uint32_t line = 0;
-    std::from_chars(name.data(), name.data() + 8, line, 16);
-    std::from_chars(name.data() + 8, name.data() + 16, log, 16);
-    std::from_chars(name.data() + 16, name.data() + 24, number, 16);
+    const auto line = first_number<std::uint32_t>(name.substr(0, 8), 16);
+    const auto log = first_number<std::uint64_t>(name.substr(8, 8), 16);
+    const auto number = first_number<std::uint64_t>(name.substr(16), 16);
     out.push_back({directory + "/" + name,
                    (log << 32) + number * size,
                    control.wal_block_size,

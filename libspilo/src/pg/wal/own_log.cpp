@@ -3,13 +3,13 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
 #include <chrono>
 #include <string_view>
 #include <vector>
 
 #include "base/background.hpp"
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "pg/base/command.hpp"
 #include "wal/log_end.hpp"
 #include "wal/wal_dump.hpp"
@@ -65,10 +65,7 @@ Async<GiveWayFacts> OwnLog::position(TimePoint deadline) {
         "pg_current_wal_lsn()",
         deadline);
     if (here.has_error()) co_return here.error();
-    std::uint32_t timeline = 0;
-    const auto text = here->text(0, 0);
-    std::from_chars(text.data(), text.data() + text.size(), timeline);
-    out.timeline = TimelineId{timeline};
+    out.timeline = TimelineId{first_number<std::uint32_t>(here->text(0, 0))};
     out.end = parse_lsn(here->text(0, 1)).value_or(Lsn{});
   } else {
     const auto control = read_control_file(places_.data_dir());

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 #include <cctype>
-#include <charconv>
 
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "model/shell_word.hpp"
 #include "pg/base/command.hpp"
 #include "server/postmaster.hpp"
@@ -86,13 +86,8 @@ std::string limited_restore_command(const std::string& restore_command, Timeline
 
 TimelineId first_hidden_by(std::string_view restore_command) {
   constexpr std::string_view begin = "[ %f \\< ";
-  std::uint32_t number = 0;
-  if (restore_command.starts_with(begin))
-    std::from_chars(restore_command.data() + begin.size(),
-                    restore_command.data() + restore_command.size(),
-                    number,
-                    16);
-  return TimelineId{number};
+  if (!restore_command.starts_with(begin)) return {};
+  return TimelineId{first_number<std::uint32_t>(restore_command.substr(begin.size()), 16)};
 }
 
 bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now) {

@@ -4,12 +4,12 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
 #include <csignal>
 #include <set>
 #include <tuple>
 
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "datadir/data_directory.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "wal/log_end.hpp"
@@ -33,13 +33,8 @@ std::vector<WalFile> list_wal(const std::string& directory) {
   for (const auto& name : names_in(directory)) {
     const bool history = name.size() == 16 && name.ends_with(".history");
     if (!history && name.size() != 24) continue;
-    WalFile file;
-    file.history = history;
-    const auto* end = name.data() + 8;
-    const auto number = std::from_chars(name.data(), end, file.timeline, 16);
-    if (number.ec != std::errc{} || number.ptr != end) continue;
-    file.path = directory + "/" + name;
-    out.push_back(std::move(file));
+    if (const auto timeline = exact_number<std::uint32_t>(name.substr(0, 8), 16))
+      out.push_back({directory + "/" + name, *timeline, history});
   }
   return out;
 }
@@ -242,8 +237,7 @@ Async<void> TimelineMarks::end_unseen_promotion() {
   const auto control = read_control_file(places_.data_dir());
   if (runs && control.has_error()) co_return Result<void>{};  // the next observation tries again
   if (control.has_value()) {
-    std::uint32_t first_free = 0;
-    std::from_chars(text->data(), text->data() + text->size(), first_free);
+    const auto first_free = first_number<std::uint32_t>(*text);
     const auto numbered = check_number(*control, TimelineId{first_free});
     const bool promoted = runs ? control->state == "in production" : !control->was_in_recovery();
     // A server that is down and was not promoted starts as a standby again.

@@ -4,10 +4,10 @@
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <charconv>
 #include <chrono>
 
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "model/codec.hpp"
 #include "pg/rejoin/rejoin.hpp"
 #include "wal/wal_files.hpp"
@@ -29,9 +29,7 @@ std::string written_at(const std::string& path) {
 bool has_nothing_after(const std::string& data_dir, TimelineId line) {
   const auto names = names_in(data_dir + "/pg_wal");
   return !names.empty() && std::ranges::none_of(names, [line](const std::string& name) {
-    std::uint32_t number = 0;
-    if (name.size() >= 16) std::from_chars(name.data(), name.data() + 8, number, 16);
-    return number > to_int(line);
+    return name.size() >= 16 && first_number<std::uint32_t>(name.substr(0, 8), 16) > to_int(line);
   });
 }
 
@@ -66,10 +64,7 @@ Async<void> Timelines::find(NodeView* view, TimePoint deadline) {
   const auto connection = std::move(*opened);
   const auto answer = co_await connection->query("IDENTIFY_SYSTEM", deadline);
   if (answer.has_error()) co_return answer.error().in("IDENTIFY_SYSTEM");
-  std::uint32_t number = 0;
-  const auto text = answer->text(0, 1);
-  std::from_chars(text.data(), text.data() + text.size(), number);
-  const TimelineId line{number};
+  const TimelineId line{first_number<std::uint32_t>(answer->text(0, 1))};
   view->timeline = std::max(view->timeline, line);
   note(*view);
   co_return Result<void>{};

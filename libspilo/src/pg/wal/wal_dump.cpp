@@ -1,8 +1,9 @@
 #include "wal/wal_dump.hpp"
 
 #include <algorithm>
-#include <charconv>
 #include <string>
+
+#include "core/numbers.hpp"
 
 namespace spilo::pg {
 
@@ -12,9 +13,7 @@ std::uint64_t counted(std::string_view text, std::string_view mark) {
     const auto word = text.find(' ', at);
     const auto number = text.find_first_not_of(' ', word);
     if (word == std::string_view::npos || number == std::string_view::npos) break;
-    std::uint64_t count = 0;
-    std::from_chars(text.data() + number, text.data() + text.size(), count);
-    all += count;
+    all += first_number<std::uint64_t>(text.substr(number));
   }
   return all;
 }
