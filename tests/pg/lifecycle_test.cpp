@@ -129,7 +129,6 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
         {"Latest checkpoint location:", to_text(file->checkpoint)},
         {"Latest checkpoint's REDO location:", to_text(file->redo)},
         {"Latest checkpoint's TimeLineID:", std::to_string(to_int(file->timeline))},
-        {"Latest checkpoint's PrevTimeLineID:", std::to_string(to_int(file->prev_timeline))},
         {"Minimum recovery ending location:", to_text(file->min_recovery_point)},
         {"Backup start location:", to_text(file->backup_start)},
         {"wal_log_hints setting:", file->wal_log_hints ? "on" : "off"},

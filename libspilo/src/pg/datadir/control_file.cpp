@@ -86,7 +86,6 @@ Result<ControlData> parse_control_file(std::string_view bytes) {
   data.checkpoint = Lsn{at<std::uint64_t>(bytes, 32)};
   data.redo = Lsn{at<std::uint64_t>(bytes, 40)};
   data.timeline = TimelineId{at<std::uint32_t>(bytes, 48)};
-  data.prev_timeline = TimelineId{at<std::uint32_t>(bytes, 52)};
 
   const auto rest = bytes.substr(40 + layout->checkpoint_size);  // after the copy of the checkpoint
   data.min_recovery_point = Lsn{at<std::uint64_t>(rest, 8)};

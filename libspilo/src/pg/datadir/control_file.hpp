@@ -3,6 +3,7 @@
 // machine. A file with another layout is recognized by its version or its checksum.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -18,8 +19,7 @@ struct ControlData {
   std::string state;  // as pg_controldata prints it: "in production", "shut down", …
   Lsn checkpoint{};   // start of the latest checkpoint record
   Lsn redo{};
-  TimelineId timeline{};       // of the latest checkpoint
-  TimelineId prev_timeline{};  // differs from `timeline` right after a promotion
+  TimelineId timeline{};  // of the latest checkpoint
   Lsn min_recovery_point{};
   TimelineId min_recovery_timeline{};
   Lsn backup_start{};  // not zero: the data are a base backup that is not consistent yet
@@ -43,6 +43,8 @@ struct ControlData {
   bool was_in_recovery() const noexcept {
     return shut_down_in_recovery() || state == "in archive recovery";
   }
+  // The timeline that the data have reached. Its first checkpoint may still be missing.
+  TimelineId reached_timeline() const noexcept { return std::max(timeline, min_recovery_timeline); }
   bool operator==(const ControlData&) const = default;
 };
 

@@ -28,12 +28,7 @@ std::string complete_segment(const RejoinFacts& facts, Lsn end) {
   const auto found = std::ranges::find_if(
       history, [&](const TimelineEnd& line) { return to_int(line.end) / size > last / size; });
   const auto timeline = found != history.end() ? found->timeline : facts.upstream_timeline;
-  return fmt::format("{:08X}{}", to_int(timeline), segment_with(Lsn{last}, size));
-}
-
-// The timeline that the data have reached. Its first checkpoint may still be missing.
-TimelineId reached_timeline(const RejoinFacts& facts) {
-  return std::max(facts.local.timeline, facts.local.min_recovery_timeline);
+  return segment_name(timeline, Lsn{last}, size);
 }
 
 bool is_former_standby(const RejoinFacts& facts) {
@@ -43,7 +38,7 @@ bool is_former_standby(const RejoinFacts& facts) {
 Result<std::vector<TimelineEnd>> read_own_history(const std::string& data_dir,
                                                   TimelineId line,
                                                   const Logger& log) {
-  const auto text = read_file(fmt::format("{}/pg_wal/{:08X}.history", data_dir, to_int(line)));
+  const auto text = read_file(history_path(data_dir, line));
   if (text.has_error() && !text.error().is(errc::not_found)) return text.error();
   std::vector<TimelineEnd> history;
   if (text.has_value()) history = parse_timeline_history(*text);
@@ -73,7 +68,7 @@ Async<RejoinFacts> Rejoin::rejoin_facts(ha::Task task,
   add_state_of_files(facts, task, *control, live != nullptr);
   if (!control->was_in_recovery() && !control->clean())
     co_await add_end_after_crash(&facts, *control);
-  const auto line = reached_timeline(facts);
+  const auto line = facts.local.reached_timeline();
   auto history = read_own_history(options_.data_dir, line, log_);
   if (history.has_error()) co_return history.error();
   facts.local_history = std::move(*history);
@@ -141,7 +136,7 @@ void Rejoin::add_state_of_files(RejoinFacts& facts,
 
   // A standby that waits for a primary can't report its position. The agent stops it after the replay.
   // The standby's control file then has the end of the WAL, unless the WAL has grown since.
-  const bool replayed = parts_.observer.replay_end().timeline == reached_timeline(facts) &&
+  const bool replayed = parts_.observer.replay_end().timeline == facts.local.reached_timeline() &&
                         control.clean() &&
                         control.min_recovery_point >= parts_.observer.replay_end().record_end &&
                         log_end(options_.data_dir, control) == parts_.observer.replay_end().log_end;
@@ -186,8 +181,9 @@ Async<void> Rejoin::add_upstream_state(RejoinFacts* facts, ha::Task task, bool a
     }
     // A fenced former primary is the best host of a list while its successor is down. A rewind to that
     // host would remove the successor's commits.
-    if (state->read_only && !state->in_recovery && state->timeline < reached_timeline(*facts) &&
-        !needs_answer && !task.upstream.own_history) {
+    if (state->read_only && !state->in_recovery &&
+        state->timeline < facts->local.reached_timeline() && !needs_answer &&
+        !task.upstream.own_history) {
       facts->upstream_problem =
           "the only primary that answers is read-only, and has an older timeline. Start its "
           "successor, or add the successor to standby_cluster.host";
@@ -219,7 +215,7 @@ Async<void> Rejoin::add_upstream_state(RejoinFacts* facts, ha::Task task, bool a
 // operator has replaced its data with those of a restored external server. Only that server's position
 // tells which.
 boost::asio::awaitable<void> Rejoin::add_external_position(RejoinFacts* facts) {
-  const auto line = reached_timeline(*facts);
+  const auto line = facts->local.reached_timeline();
   const auto our_end = facts->local.min_recovery_point;
   const bool leader_has_less = facts->upstream_in_recovery && facts->upstream_timeline == line &&
                                facts->upstream_flush < our_end;

@@ -10,6 +10,7 @@
 #include "rejoin/diverged_wal.hpp"
 #include "rejoin/stream_advice.hpp"
 #include "wal/log_end.hpp"
+#include "wal/wal_files.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -162,7 +163,7 @@ Async<void> Rejoin::rejoin_unchanged(ha::Task task) {
   if (!facts->upstream_problem.empty())
     co_return Error(errc::unavailable, "rejoin: " + facts->upstream_problem);
   const auto decision = decide_rejoin(*facts);
-  const auto timeline = std::max(facts->local.timeline, facts->local.min_recovery_timeline);
+  const auto timeline = facts->local.reached_timeline();
   // errc::conflict would mean that this server has data that the upstream lacks.
   if (decision.step != RejoinStep::follow || facts->upstream_timeline != timeline)
     co_return Error(decision.step == RejoinStep::keep ? errc::conflict : errc::unavailable,
@@ -285,8 +286,7 @@ Async<void> Rejoin::archive_rest(ha::Task task, RejoinDecision decision, StreamP
   }
 
   if (!control->was_in_recovery() && !exists(options_.data_dir + "/backup_label")) {
-    LogPosition end{std::max(control->timeline, control->min_recovery_timeline),
-                    control->checkpoint};
+    LogPosition end{control->reached_timeline(), control->checkpoint};
     if (decision.parted && decision.parted->timeline == end.timeline) {
       end.lsn = std::min(decision.parted->at, log_end(options_.data_dir, *control));
     } else if (!decision.parted && !control->clean()) {
@@ -299,9 +299,8 @@ Async<void> Rejoin::archive_rest(ha::Task task, RejoinDecision decision, StreamP
 
   std::string foreign;
   if (decision.parted)
-    foreign = fmt::format("{:08X}{}",
-                          to_int(decision.parted->timeline),
-                          segment_with(decision.parted->at, control->wal_segment_size));
+    foreign =
+        segment_name(decision.parted->timeline, decision.parted->at, control->wal_segment_size);
   co_return co_await parts_.unarchived_wal.archive(clock_.now() + patience, foreign);
 }
 

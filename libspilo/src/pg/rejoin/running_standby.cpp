@@ -249,7 +249,7 @@ Async<StandbyFate> Rejoin::prepare_repair(ha::Task task,
 // timeline, stop it: its files then show whether it has WAL that the external server lacks.
 // Do this rarely, so that the later steps of rejoin_while_running() can find other causes.
 bool Rejoin::claim_stop_to_compare(const RejoinFacts& facts) {
-  const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
+  const auto line = facts.local.reached_timeline();
   if (!parts_.observer.last()->has_started() || facts.upstream_timeline <= line ||
       clock_.now() < next_blind_stop_)
     return false;

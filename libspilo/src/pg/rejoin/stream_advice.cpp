@@ -15,7 +15,7 @@ std::string describe_next_wal(const std::string& data_dir, Lsn end) {
   const auto control = read_control_file(data_dir);
   if (control.has_error() || control->wal_segment_size == 0) return "from " + to_text(end);
   return fmt::format("segment {:08X}{}",
-                     to_int(std::max(control->timeline, control->min_recovery_timeline)),
+                     to_int(control->reached_timeline()),
                      segment_with(end, control->wal_segment_size));
 }
 

@@ -27,7 +27,7 @@ GiveWayFacts add_outside(GiveWayFacts own, const UpstreamState& outside) {
 GiveWayFacts give_way_facts(const RejoinFacts& facts) {
   const auto& local = facts.local;
   GiveWayFacts out;
-  out.timeline = std::max(local.timeline, local.min_recovery_timeline);
+  out.timeline = local.reached_timeline();
   out.history = facts.local_history;
   out.in_recovery = local.was_in_recovery();
   out.end = local.shut_down() ? checkpoint_record_end(local)

@@ -54,8 +54,7 @@ boost::asio::awaitable<bool> PgController::Impl::has_replayed_timeline() {
   if (view.has_error() || control.has_error() || !view->running() || !view->problem.empty() ||
       view->replays || view->replay_paused || view->replayed < view->received)
     co_return false;
-  const auto file = fmt::format(
-      "{:08X}{}", to_int(view->timeline), segment_with(view->replayed, control->wal_segment_size));
+  const auto file = segment_name(view->timeline, view->replayed, control->wal_segment_size);
   const auto segment = co_await archive.open(file, Archive::question_limit);
   co_return segment.has_error() && segment.error().is(errc::not_found);
 }

@@ -38,8 +38,7 @@ Async<void> PgController::Impl::start(ha::Task task) {
   if (control.has_value() && !control->was_in_recovery() && !control->clean() &&
       !data.mixed_files() && !exists(options.data_dir + "/backup_label")) {
     const auto end = std::max(control->checkpoint, log_end(options.data_dir, *control));
-    const LogPosition last{std::max(control->timeline, control->min_recovery_timeline),
-                           Lsn{to_int(end) - 1}};
+    const LogPosition last{control->reached_timeline(), Lsn{to_int(end) - 1}};
     co_await archive.mark_segments(last, control->wal_segment_size);
   }
 

@@ -22,6 +22,7 @@
 #include "model/session_timeouts.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "settings/settings.hpp"
+#include "wal/wal_files.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -386,8 +387,7 @@ boost::asio::awaitable<ha::Upstream> OtherServers::choose_host(ha::Upstream upst
 // Each site numbers its timelines by itself, so a promoted site can have a lower number than ours.
 bool OtherServers::has_left_our_history(const UpstreamState& other, TimelineId ours) const {
   if (other.timeline > ours) return true;
-  const auto text =
-      read_file(fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(ours)));
+  const auto text = read_file(history_path(places_.data_dir(), ours));
   if (text.has_error() || other.history.empty()) return false;
   auto history = parse_timeline_history(*text);
   history.push_back({ours, Lsn{}});

@@ -122,8 +122,7 @@ Async<bool> UpstreamLog::has_our_checkpoint(ha::Upstream upstream, ControlData c
   const auto begin = to_int(control.checkpoint);
   const auto length =
       std::min(to_int(checkpoint_record_end(control)), (begin / size + 1) * size) - begin;
-  const auto name =
-      fmt::format("{:08X}{}", to_int(control.timeline), segment_with(control.checkpoint, size));
+  const auto name = segment_name(control.timeline, control.checkpoint, size);
   const auto ours = hex_of(places_.data_dir() + "/pg_wal/" + name, begin % size, length);
   if (ours.empty()) co_return false;
   const auto theirs = co_await read_there(upstream, "'" + name + "'", begin % size, length);

@@ -93,8 +93,7 @@ boost::asio::awaitable<bool> Archive::unhide_timelines(TimelineId hidden, Timeli
   if (newest.has_error()) co_return false;
 
   // The timeline is not foreign if this server has since streamed it.
-  const auto ours =
-      read_file(fmt::format("{}/pg_wal/{:08X}.history", options_.data_dir, to_int(own)));
+  const auto ours = read_file(history_path(options_.data_dir, own));
   const bool is_ours = ours.has_value() && *newest == fmt::format("{:08X}\n{}", to_int(own), *ours);
   const bool is_foreign = *newest == *foreign && !is_ours;
   // If the limit hides this server's own timeline, the server needs no history file from the archive.
@@ -134,8 +133,7 @@ boost::asio::awaitable<TimelineId> Archive::foreign_timeline(ha::Task task) {
 boost::asio::awaitable<void> Archive::hide_new_timelines(ha::Task task) {
   if (!configuration_.restores()) co_return;
   const auto control = read_control_file(options_.data_dir);
-  const auto own = control.has_value() ? std::max(control->timeline, control->min_recovery_timeline)
-                                       : TimelineId{};
+  const auto own = control.has_value() ? control->reached_timeline() : TimelineId{};
   auto newest = task.newest_timeline;
   std::vector<TimelineEnd> history;
   bool silent = false;
@@ -253,11 +251,8 @@ boost::asio::awaitable<void> Archive::keep_site_commits(ha::Task task, NodeView 
 // An earlier power failure may have lost status files of earlier timelines, so marks their segments, too.
 boost::asio::awaitable<void> Archive::mark_segments(LogPosition end, std::uint64_t segment_size) {
   std::vector<LogPosition> ends{end};
-  const auto history =
-      read_file(fmt::format("{}/pg_wal/{:08X}.history", options_.data_dir, to_int(end.timeline)));
-  if (history.has_value())
-    for (const auto& line : parse_timeline_history(*history))
-      ends.push_back(LogPosition{line.timeline, line.end});
+  for (const auto& line : read_history(options_.data_dir, end.timeline))
+    ends.push_back(LogPosition{line.timeline, line.end});
   for (const auto& one : ends) {
     const auto marked = co_await unarchived_wal_.restore_status_files(one, segment_size);
     if (marked.has_error())

@@ -74,7 +74,7 @@ std::vector<Segment> segments_of(const std::string& directory,
                                  const ControlData& control,
                                  bool newer = false) {
   const std::uint64_t size = control.wal_segment_size;
-  const auto timeline = std::max(control.timeline, control.min_recovery_timeline);
+  const auto timeline = control.reached_timeline();
   const auto prefix = fmt::format("{:08X}", to_int(timeline));
   std::vector<Segment> out;
   for (const auto& name : names_in(directory)) {
@@ -140,7 +140,7 @@ struct Limit {
 std::vector<Limit> limits(const ControlData& control, const std::vector<TimelineEnd>& history) {
   std::vector<Limit> out;
   for (const auto& line : history) {
-    if (line.timeline < std::max(control.timeline, control.min_recovery_timeline)) continue;
+    if (line.timeline < control.reached_timeline()) continue;
     auto& limit = out.emplace_back();
     limit.control = control;
     limit.control.timeline = limit.control.min_recovery_timeline = line.timeline;
@@ -358,10 +358,8 @@ std::function<Result<void>()> first_segment_repair(const std::string& data_dir,
                                                    bool may_have_gaps) {
   const std::uint64_t size = control.wal_segment_size;
   const std::uint64_t page_size = control.wal_block_size;
-  const auto text = read_file(fmt::format("{}/pg_wal/{:08X}.history", data_dir, to_int(timeline)));
-  if (text.has_error() || size == 0 || page_size == 0) return {};
-  const auto history = parse_timeline_history(*text);
-  if (history.empty()) return {};
+  const auto history = read_history(data_dir, timeline);
+  if (history.empty() || size == 0 || page_size == 0) return {};
   const Lsn began = history.back().end;
   const std::uint64_t shared = to_int(began) % size;  // the bytes that both files have in common
   if (shared == 0) return {};

@@ -61,8 +61,8 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
   GiveWayFacts replayed;
-  replayed.timeline = timeline_of(*control);
-  replayed.history = history_of(replayed.timeline);
+  replayed.timeline = control->reached_timeline();
+  replayed.history = read_history(places_.data_dir(), replayed.timeline);
   // A primary writes no WAL for hint bits on a page that is already dirty. After a promotion, pages can
   // be dirty since before `checkpoint`, until the first checkpoint of the new timeline is complete.
   if (control->was_in_recovery())
@@ -143,9 +143,9 @@ Async<bool> OwnLog::may_have_dead_index_entries(Divergence parted, LogPosition c
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
   GiveWayFacts own;
-  own.timeline = timeline_of(*control);
+  own.timeline = control->reached_timeline();
   if (own.timeline <= checkpoint.timeline) co_return false;
-  own.history = history_of(own.timeline);
+  own.history = read_history(places_.data_dir(), own.timeline);
   own.end =
       control->was_in_recovery() ? control->min_recovery_point : checkpoint_record_end(*control);
   auto redo = checkpoint.lsn;
@@ -180,8 +180,8 @@ Async<bool> OwnLog::may_have_records(ControlData control,
                                      Lsn end,
                                      std::vector<std::string> types) const {
   GiveWayFacts own;
-  own.timeline = timeline_of(control);
-  own.history = history_of(own.timeline);
+  own.timeline = control.reached_timeline();
+  own.history = read_history(places_.data_dir(), own.timeline);
   own.end = end;
   const auto spans = joined(spans_after({own.timeline, begin}, own), control.wal_segment_size);
   for (const auto& span : spans) {

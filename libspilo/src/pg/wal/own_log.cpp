@@ -51,12 +51,6 @@ Async<Outcome> OwnLog::read_wal(Command command,
   co_return outcome;
 }
 
-std::vector<TimelineEnd> OwnLog::history_of(TimelineId timeline) const {
-  const auto text =
-      read_file(fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(timeline)));
-  return text.has_value() ? parse_timeline_history(*text) : std::vector<TimelineEnd>();
-}
-
 Async<GiveWayFacts> OwnLog::position(TimePoint deadline) {
   GiveWayFacts out;
   if (postmaster_.live()) {
@@ -75,7 +69,7 @@ Async<GiveWayFacts> OwnLog::position(TimePoint deadline) {
     out.timeline = control->timeline;
     out.end = checkpoint_record_end(*control);
   }
-  out.history = history_of(out.timeline);
+  out.history = read_history(places_.data_dir(), out.timeline);
   co_return out;
 }
 
@@ -94,7 +88,7 @@ Async<std::optional<Lsn>> OwnLog::find_end(ControlData control, TimePoint deadli
   std::optional<Lsn> out;
   if (programs_.major() < 14)
     co_return out;  // without --quiet pg_waldump would print all records of the WAL
-  auto command = wal_dump(control, {timeline_of(control), control.redo});
+  auto command = wal_dump(control, {control.reached_timeline(), control.redo});
   command.arg("--quiet");
   const auto outcome = co_await run_program(clock_, command, deadline);
   if (outcome.has_error()) co_return outcome.error();
@@ -115,7 +109,7 @@ Async<std::optional<Lsn>> OwnLog::last_record_end(ControlData control,
   std::optional<Lsn> out;
   const std::uint64_t size = control.wal_segment_size;
   if (to_int(near) <= size) co_return out;
-  const auto timeline = to_int(timeline_of(control));
+  const auto timeline = to_int(control.reached_timeline());
   // Begin one segment earlier if possible, because the last one may only have a part of a record.
   auto begin = (to_int(near) - 1) / size * size;
   const auto before = segment_with(Lsn{begin - size}, size);
@@ -178,7 +172,7 @@ Async<bool> OwnLog::ends_with_split_record(ControlData control, TimePoint deadli
 Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const {
   // A shutdown checkpoint has a complete list. Its record is at its own redo position.
   if (control.redo == control.checkpoint) co_return false;
-  auto command = wal_dump(control, {timeline_of(control), control.redo});
+  auto command = wal_dump(control, {control.reached_timeline(), control.redo});
   command.arg("--rmgr=Standby");
   bool listed = false;
   bool complete = false;

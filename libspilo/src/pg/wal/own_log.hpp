@@ -67,7 +67,6 @@ class OwnLog : Part {
                           std::function<void(std::string_view)> on_output = {}) const;
   // A call of pg_waldump. Without `end`, it reads to the end of the timeline's WAL.
   Command wal_dump(const ControlData& control, LogPosition start, Lsn end = {}) const;
-  std::vector<TimelineEnd> history_of(TimelineId timeline) const;  // empty if it can't be read
 };
 
 }  // namespace spilo::pg

@@ -13,6 +13,7 @@
 #include "datadir/data_directory.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "wal/log_end.hpp"
+#include "wal/wal_files.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -59,7 +60,7 @@ bool says_nothing(const WalFile& file) {
 }
 
 Result<void> check_number(const ControlData& control, TimelineId first_free) {
-  const auto line = std::max(control.timeline, control.min_recovery_timeline);
+  const auto line = control.reached_timeline();
   if (line >= first_free) return {};
   return Error(
       errc::command_failed,
@@ -99,7 +100,7 @@ Result<std::vector<NewFile>> TimelineMarks::marks_below(TimelineId first_free) c
   const auto directory = places_.data_dir() + "/pg_wal";
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) return control.error();
-  auto own = to_int(std::max(control->timeline, control->min_recovery_timeline));
+  auto own = to_int(control->reached_timeline());
   if (const auto told = timelines_.told_by(postmaster_.pid())) {
     own = std::max(own, to_int(*told));
   } else {
@@ -189,7 +190,7 @@ Async<void> TimelineMarks::complete_newest(TimePoint deadline, bool may_have_gap
 TimelineId TimelineMarks::above_standby() const {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error() || !control->was_in_recovery()) return TimelineId{};
-  const auto own = std::max(control->timeline, control->min_recovery_timeline);
+  const auto own = control->reached_timeline();
   const auto told = timelines_.told_by(postmaster_.pid()).value_or(own);
   return TimelineId{to_int(std::max(own, told)) + 1};
 }
@@ -260,7 +261,7 @@ Async<void> TimelineMarks::end_unseen_promotion() {
 
 void TimelineMarks::keep_history(TimelineId line) {
   if (line <= TimelineId{1}) return;
-  const auto path = fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(line));
+  const auto path = history_path(places_.data_dir(), line);
   const auto text = read_file(path);
   if (text.has_value()) history_ = NewFile{path, *text, 0600};
   if (text.has_value() || !text.error().is(errc::not_found) || history_.path != path) return;

@@ -94,7 +94,7 @@ const std::vector<HistoryLine>& Timelines::history(TimelineId line) {
   history_for_ = postmaster_.pid();
   history_lines_.clear();
   if (to_int(line) > 1) {
-    const auto path = fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(line));
+    const auto path = history_path(places_.data_dir(), line);
     const auto text = read_file(path);
     if (text.has_value()) history_lines_ = parse_history_lines(*text);
     if (history_lines_.empty()) return history_lines_;  // missing or unusable: read again next time

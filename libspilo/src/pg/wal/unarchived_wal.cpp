@@ -114,7 +114,7 @@ boost::asio::awaitable<void> UnarchivedWal::make_room(std::optional<Lsn> parted)
   if (mode.has_error() || *mode == "off") co_return;
 
   const auto end = std::min(control->redo, parted.value_or(control->redo));
-  const auto foreign = fmt::format("{:08X}{}", to_int(control->timeline), segment_with(end, size));
+  const auto foreign = segment_name(control->timeline, end, size);
   auto files = waiting_files(data_dir, foreign);
   if (!files.empty()) {
     say_(fmt::format("the disk is full: archiving {} WAL files", files.size()));

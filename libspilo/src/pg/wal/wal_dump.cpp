@@ -30,10 +30,6 @@ std::function<void(std::string_view)> by_line(std::function<void(std::string_vie
   };
 }
 
-TimelineId timeline_of(const ControlData& control) {
-  return std::max(control.timeline, control.min_recovery_timeline);
-}
-
 std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own) {
   std::vector<WalSpan> spans;
   Lsn begin{};

@@ -19,8 +19,6 @@ std::uint64_t counted(std::string_view text, std::string_view mark);
 // Returns a function that takes the output of a program in pieces, and calls `read` for each line.
 std::function<void(std::string_view)> by_line(std::function<void(std::string_view)> read);
 
-TimelineId timeline_of(const ControlData& control);
-
 struct WalSpan {  // WAL of one timeline
   TimelineId timeline{};
   Lsn begin{};

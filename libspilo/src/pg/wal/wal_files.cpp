@@ -21,6 +21,19 @@ std::string segment_with(Lsn position, std::uint64_t segment_size) {
 
 // PostgreSQL sends the last segment of a timeline only from the file of the next timeline. If that timeline also
 // ends in this segment, a promotion with archive_mode has renamed its file to NAME.partial.
+std::string segment_name(TimelineId timeline, Lsn position, std::uint64_t segment_size) {
+  return fmt::format("{:08X}{}", to_int(timeline), segment_with(position, segment_size));
+}
+
+std::string history_path(const std::string& data_dir, TimelineId timeline) {
+  return fmt::format("{}/pg_wal/{:08X}.history", data_dir, to_int(timeline));
+}
+
+std::vector<TimelineEnd> read_history(const std::string& data_dir, TimelineId timeline) {
+  const auto text = read_file(history_path(data_dir, timeline));
+  return text.has_value() ? parse_timeline_history(*text) : std::vector<TimelineEnd>();
+}
+
 std::string sent_file(Lsn position,
                       std::uint64_t segment_size,
                       const std::vector<TimelineEnd>& history) {
@@ -57,9 +70,7 @@ std::optional<Lsn> gap_in_wal(const std::string& data_dir, Lsn begin, const Cont
   const auto names = names_in(data_dir + "/pg_wal");
   const std::set<std::string> present(names.begin(), names.end());
   const auto newest = control.min_recovery_timeline;
-  const auto text = read_file(fmt::format("{}/pg_wal/{:08X}.history", data_dir, to_int(newest)));
-  std::vector<TimelineEnd> lines;
-  if (text.has_value()) lines = parse_timeline_history(*text);
+  const auto lines = read_history(data_dir, newest);
   const std::uint64_t size = control.wal_segment_size;
   const auto end = to_int(control.min_recovery_point);
   for (auto at = to_int(begin) / size * size; at < end; at += size) {
@@ -68,8 +79,7 @@ std::optional<Lsn> gap_in_wal(const std::string& data_dir, Lsn begin, const Cont
     const auto line =
         std::ranges::find_if(lines, [&](const TimelineEnd& one) { return last < one.end; });
     const auto timeline = line == lines.end() ? newest : line->timeline;
-    if (!present.contains(fmt::format("{:08X}{}", to_int(timeline), segment_with(Lsn{at}, size))))
-      return Lsn{at};
+    if (!present.contains(segment_name(timeline, Lsn{at}, size))) return Lsn{at};
   }
   return {};
 }

@@ -15,6 +15,10 @@ namespace spilo::pg {
 
 // The name of the segment with this position, without the 8 digits of the timeline.
 std::string segment_with(Lsn position, std::uint64_t segment_size);
+std::string segment_name(TimelineId timeline, Lsn position, std::uint64_t segment_size);
+std::string history_path(const std::string& data_dir, TimelineId timeline);
+// The history of this timeline in pg_wal. Empty if its file is missing or can't be read.
+std::vector<TimelineEnd> read_history(const std::string& data_dir, TimelineId timeline);
 // Returns the end of the name of the file from which a server with this history sends the WAL at `position`.
 // The result includes the timeline if the server may lack that file although it has the segment on other timelines.
 std::string sent_file(Lsn position,
