@@ -26,6 +26,7 @@
 #include "base/probe.hpp"
 #include "os/account.hpp"
 #include "os/forks.hpp"
+#include "os/spawn.hpp"
 #include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
@@ -441,11 +442,10 @@ Async<Rows> Connection::query(std::string sql,
                               std::vector<std::string> params,
                               TimePoint deadline) {
   if (!usable()) co_return Error(errc::unavailable, "the connection is closed");
-  std::vector<const char*> values;
-  for (const auto& param : params) values.push_back(param.c_str());
+  const auto values = null_terminated(params);
   if (PQsendQueryParams(impl_->pg.get(),
                         sql.c_str(),
-                        static_cast<int>(values.size()),
+                        static_cast<int>(params.size()),
                         nullptr,
                         values.data(),
                         nullptr,
@@ -467,17 +467,22 @@ Async<Rows> Connection::query_prepared(std::string name,
     if (ready.has_error()) co_return ready;
     impl_->prepared.insert(name);
   }
-  std::vector<const char*> values;
-  for (const auto& param : params) values.push_back(param.c_str());
+  const auto values = null_terminated(params);
   if (PQsendQueryPrepared(impl_->pg.get(),
                           name.c_str(),
-                          static_cast<int>(values.size()),
+                          static_cast<int>(params.size()),
                           values.data(),
                           nullptr,
                           nullptr,
                           0) == 0)
     co_return co_await impl_->lost(one_line(PQerrorMessage(impl_->pg.get())), false);
   co_return co_await impl_->finish(deadline);
+}
+
+Async<Rows> query_once(Clock& clock, ConnectParams params, std::string sql, TimePoint deadline) {
+  const auto opened = co_await Connection::open(clock, std::move(params), deadline);
+  if (opened.has_error()) co_return opened.error();
+  co_return co_await (*opened)->query(std::move(sql), deadline);
 }
 
 bool Connection::usable() const noexcept {

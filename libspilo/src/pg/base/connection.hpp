@@ -95,6 +95,9 @@ class Connection {
   std::unique_ptr<Impl> impl_;
 };
 
+// Runs one statement on a connection of its own. The deadline includes the login.
+Async<Rows> query_once(Clock& clock, ConnectParams params, std::string sql, TimePoint deadline);
+
 // Returns the text as an SQL literal that is correct with any value of standard_conforming_strings.
 std::string sql_literal(std::string_view text);
 std::string sql_identifier(std::string_view text);

@@ -106,9 +106,7 @@ Async<json::Value> survey_backends(Clock& clock, ConnectParams login, TimePoint 
 }
 
 Async<json::Value> survey_usage(Clock& clock, ConnectParams login, TimePoint deadline) {
-  const auto session = co_await Connection::open(clock, std::move(login), deadline);
-  if (session.has_error()) co_return session.error();
-  const auto rows = co_await (*session)->query(usage_sql, deadline);
+  const auto rows = co_await query_once(clock, std::move(login), usage_sql, deadline);
   if (rows.has_error()) co_return rows.error();
   co_return json::parse(rows->text(0, 0));
 }

@@ -124,9 +124,7 @@ std::optional<ConnectParams> survey_login(const PgOptions& options) {
 }
 
 Async<ServerFacts> survey_server(Clock& clock, ConnectParams login, TimePoint deadline) {
-  const auto session = co_await Connection::open(clock, std::move(login), deadline);
-  if (session.has_error()) co_return session.error();
-  const auto rows = co_await (*session)->query(survey_query, deadline);
+  const auto rows = co_await query_once(clock, std::move(login), survey_query, deadline);
   if (rows.has_error()) co_return rows.error();
 
   const auto answer = json::parse(rows->text(0, 0));

@@ -7,7 +7,6 @@
 #include <boost/asio/deferred.hpp>
 #include <boost/asio/experimental/parallel_group.hpp>
 #include <boost/asio/use_awaitable.hpp>
-#include <charconv>
 #include <chrono>
 #include <tuple>
 #include <utility>
@@ -443,28 +442,18 @@ Async<bool> OtherServers::leads(ha::Upstream other,
 }
 
 Async<std::string> OtherServers::setting_of(ha::Upstream upstream, std::string name) const {
-  auto params = replication_login(upstream);
-  const auto deadline = clock_.now() + 5s;
-  auto opened = co_await Connection::open(clock_, params, deadline);
-  if (opened.has_error()) co_return opened.error();
-  const auto connection = std::move(*opened);
-  const auto answer = co_await connection->query("SHOW " + name, deadline);
+  const auto params = replication_login(upstream);
+  const auto answer = co_await query_once(clock_, params, "SHOW " + name, clock_.now() + 5s);
   if (answer.has_error()) co_return answer.error();
   co_return std::string(answer->text(0, 0));
 }
 
 Async<std::uint64_t> OtherServers::data_size(ha::Upstream upstream) const {
-  const auto deadline = clock_.now() + 5s;
-  auto opened = co_await Connection::open(clock_, params_for(upstream, rewind_account()), deadline);
-  if (opened.has_error()) co_return opened.error();
-  const auto connection = std::move(*opened);
-  const auto answer =
-      co_await connection->query("SELECT pg_tablespace_size('pg_default')", deadline);
+  const auto params = params_for(upstream, rewind_account());
+  const auto answer = co_await query_once(
+      clock_, params, "SELECT pg_tablespace_size('pg_default')", clock_.now() + 5s);
   if (answer.has_error()) co_return answer.error();
-  const auto text = answer->text(0, 0);
-  std::uint64_t size = 0;
-  std::from_chars(text.data(), text.data() + text.size(), size);
-  co_return size;
+  co_return first_number<std::uint64_t>(answer->text(0, 0));
 }
 
 Async<bool> OtherServers::ensure_slot(ha::Upstream upstream,
@@ -483,15 +472,12 @@ Async<bool> OtherServers::ensure_slot(ha::Upstream upstream,
 
 boost::asio::awaitable<bool> OtherServers::has_free_slot(ha::Upstream upstream,
                                                          std::string slot) const {
-  const auto deadline = clock_.now() + 5s;
-  auto opened = co_await Connection::open(clock_, params_for(upstream, rewind_account()), deadline);
-  if (opened.has_error()) co_return false;
-  const auto connection = std::move(*opened);
+  const auto params = params_for(upstream, rewind_account());
   const auto question = fmt::format(
       "SELECT count(*) > 0 FROM pg_replication_slots WHERE slot_name = {} AND "
       "slot_type = 'physical' AND NOT active AND wal_status IS DISTINCT FROM 'lost'",
       sql_literal(slot));
-  const auto answer = co_await connection->query(question, deadline);
+  const auto answer = co_await query_once(clock_, params, question, clock_.now() + 5s);
   co_return answer.has_value() && answer->is_true(0, 0);
 }
 
@@ -502,10 +488,8 @@ boost::asio::awaitable<bool> OtherServers::slot_keeps_wal(ha::Upstream upstream,
     co_return co_await has_free_slot(std::move(upstream), std::move(slot));
   const auto deadline = clock_.now() + 5s;
   const auto params = replication_login(upstream);
-  const auto opened = co_await Connection::open(clock_, params, deadline);
-  if (opened.has_error()) co_return false;
-  const auto state =
-      co_await (*opened)->query("READ_REPLICATION_SLOT " + sql_identifier(slot), deadline);
+  const auto state = co_await query_once(
+      clock_, params, "READ_REPLICATION_SLOT " + sql_identifier(slot), deadline);
   co_return state.has_value() && !state->text(0, 1).empty();  // restart_lsn
 }
 
@@ -565,10 +549,9 @@ Async<void> OtherServers::wait_for_checkpoint_on(ha::Upstream upstream, TimePoin
 Async<void> OtherServers::has_no_sockets(ha::Upstream upstream) const {
   const auto params = params_for(upstream, rewind_account());
   const auto deadline = answer_due(clock_, options_, 5s);
-  auto opened = co_await Connection::open(clock_, params, deadline);
-  if (opened.has_error()) co_return opened.error().in("before pg_rewind");
-  const auto connection = std::move(*opened);
-  const auto found = co_await connection->query(
+  const auto found = co_await query_once(
+      clock_,
+      params,
       "SELECT f FROM pg_ls_dir('.', true, false) f WHERE f ~ '^\\.s\\.PGSQL\\.[0-9]+$' LIMIT 1",
       deadline);
   if (found.has_error()) co_return found.error().in("before pg_rewind");

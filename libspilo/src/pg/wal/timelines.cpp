@@ -59,10 +59,7 @@ Async<void> Timelines::find(NodeView* view, TimePoint deadline) {
   // Connect for logical replication, which needs a database. For physical replication pg_hba.conf
   // would need a separate line.
   params.set("replication", "database");
-  auto opened = co_await Connection::open(clock_, params, deadline);
-  if (opened.has_error()) co_return opened.error().in("IDENTIFY_SYSTEM");
-  const auto connection = std::move(*opened);
-  const auto answer = co_await connection->query("IDENTIFY_SYSTEM", deadline);
+  const auto answer = co_await query_once(clock_, params, "IDENTIFY_SYSTEM", deadline);
   if (answer.has_error()) co_return answer.error().in("IDENTIFY_SYSTEM");
   const TimelineId line{first_number<std::uint32_t>(answer->text(0, 1))};
   view->timeline = std::max(view->timeline, line);
