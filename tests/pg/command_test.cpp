@@ -4,6 +4,7 @@
 
 #include <set>
 
+#include "os/host_programs.hpp"
 #include "os/spawn.hpp"
 #include "pg/node.hpp"
 
@@ -186,12 +187,12 @@ TEST_CASE("libpq's variables do not override the configuration, but scripts get 
   ::unsetenv("PGSSLMODE");
 }
 
-TEST_CASE("split_command_line") {
-  const auto split = [](const char* text) { return *pg::split_command_line(text); };
+TEST_CASE("command_words") {
+  const auto split = [](const char* text) { return *command_words(text); };
   CHECK(split("a  'b c' \"d \\\" e\" f\\ g ''") ==
         std::vector<std::string>{"a", "b c", "d \" e", "f g", ""});
   CHECK(split("").empty());
-  CHECK_FALSE(pg::split_command_line("a 'b").has_value());
+  CHECK_FALSE(command_words("a 'b").has_value());
 }
 
 TEST_CASE("a script that can't run is explained") {

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <boost/algorithm/string/replace.hpp>
 #include <cctype>
 #include <filesystem>
 
@@ -25,9 +26,7 @@ std::string path_word(const std::string& path) {
 
 // The same for a command in which PostgreSQL replaces %p and %f.
 std::string wal_command_word(const std::string& path) {
-  std::string out;
-  for (const char letter : path_word(path)) out.append(letter == '%' ? 2 : 1, letter);
-  return out;
+  return boost::replace_all_copy(path_word(path), "%", "%%");
 }
 
 }  // namespace

@@ -30,7 +30,6 @@ class Reporter {
   // with this key.
   void place(const std::string& path, Place where) { places_[path] = std::move(where); }
   const std::map<std::string, Place>& places() const noexcept { return places_; }
-  void forget(const std::string& path) { places_.erase(path); }
 
   bool failed() const;
   std::vector<Problem> take() { return std::move(problems_); }

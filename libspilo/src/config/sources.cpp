@@ -55,10 +55,7 @@ bool holds_secret(const json::Value& value) {
 }
 
 void whole_file_problem(Reporter& report, const std::string& file, std::string message) {
-  Problem problem;
-  problem.message = std::move(message);
-  problem.file = file;
-  report.add_located(std::move(problem));
+  report.add_located({.message = std::move(message), .file = file});
 }
 
 // Reads the login of a section in Patroni's older form, `auth: username:password`. If the section
@@ -116,13 +113,11 @@ void add_file(json::Value& document, const std::string& file, Reporter& report) 
   const auto text = read_file(file);
   if (!text) return whole_file_problem(report, file, text.error().detail());
   if (!add_text(document, *text, file, report) || !readable_by_everybody(file)) return;
-  Problem problem;
-  problem.severity = Problem::Severity::warning;
-  problem.file = file;
-  problem.message =
-      "holds passwords and can be read by every user of this machine; chmod 600 it, or move them "
-      "to files of their own (password_file)";
-  report.add_located(std::move(problem));
+  report.add_located({.severity = Problem::Severity::warning,
+                      .message = "holds passwords and can be read by every user of this machine; "
+                                 "chmod 600 it, or move them "
+                                 "to files of their own (password_file)",
+                      .file = file});
 }
 
 void add_path(json::Value& document, const std::string& path, Reporter& report) {
@@ -235,11 +230,10 @@ std::vector<std::string> without_missing(std::vector<std::string> paths,
   std::erase_if(paths, [&](const std::string& path) {
     std::error_code failure;
     if (fs::status(path, failure).type() != fs::file_type::not_found) return false;
-    Problem problem;
-    problem.severity = Problem::Severity::warning;
-    problem.file = path;
-    problem.message = "does not exist; the configuration is taken from the environment alone";
-    report.add_located(std::move(problem));
+    report.add_located(
+        {.severity = Problem::Severity::warning,
+         .message = "does not exist; the configuration is taken from the environment alone",
+         .file = path});
     return true;
   });
   return paths;

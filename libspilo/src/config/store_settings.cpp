@@ -5,14 +5,13 @@
 #include <algorithm>
 
 #include "address.hpp"
+#include "core/trimmed.hpp"
 
 namespace spilo::config {
 
 std::string trimmed_slashes(std::string_view text) {
-  while (text.starts_with('/')) text.remove_prefix(1);
-  while (text.ends_with('/')) text.remove_suffix(1);
   std::string out;
-  for (const char letter : text)
+  for (const char letter : trimmed(text, "/"))
     if (letter != '/' || out.empty() || out.back() != '/') out += letter;
   return out;
 }

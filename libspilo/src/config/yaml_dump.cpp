@@ -1,6 +1,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/algorithm/string/replace.hpp>
 #include <cmath>
 
 #include "config/yaml.hpp"
@@ -54,14 +55,7 @@ bool fits_plain(std::string_view text) {
 }
 
 std::string quoted(std::string_view text) {
-  if (!has_hidden(text)) {
-    std::string out = "'";
-    for (const char letter : text) {
-      if (letter == '\'') out += '\'';
-      out += letter;
-    }
-    return out + "'";
-  }
+  if (!has_hidden(text)) return "'" + boost::replace_all_copy(std::string(text), "'", "''") + "'";
   std::string out = "\"";
   for (; !text.empty(); text.remove_prefix(1)) {
     switch (text.front()) {

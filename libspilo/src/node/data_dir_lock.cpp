@@ -34,11 +34,6 @@ void make_parents(const std::string& path) noexcept {
 
 }  // namespace
 
-DataDirLock::~DataDirLock() {
-  if (fd_ >= 0) ::close(fd_);
-  if (directory_ >= 0) ::close(directory_);
-}
-
 Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
   std::string path = data_dir;
   while (path.size() > 1 && path.back() == '/') path.pop_back();
@@ -52,13 +47,14 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
     return Error(
         errc::unavailable,
         fmt::format("neither {} nor {} can be opened: {}", file, path, std::strerror(errno)));
-  DataDirLock held(fd);
+  DataDirLock held;
+  held.fd_.reset(fd);
   int failed = lock(fd);
   // Two containers can share the data directory without sharing its parent folder, which contains
   // the lock file. So lock the data directory, too.
   if (has_text && failed == 0) {
-    held.directory_ = open_withheld_directory(path);
-    if (held.directory_ >= 0 && lock(held.directory_) == EWOULDBLOCK)
+    held.directory_.reset(open_withheld_directory(path));
+    if (held.directory_ && lock(held.directory_.get()) == EWOULDBLOCK)
       return Error(
           errc::conflict,
           fmt::format("another agent, of another host or container, manages {}: two agents on one "

@@ -3,8 +3,8 @@
 #pragma once
 
 #include <string>
-#include <utility>
 
+#include "os/file_descriptor.hpp"
 #include "spilo/core/error.hpp"
 
 namespace spilo::node {
@@ -13,16 +13,6 @@ namespace spilo::node {
 // even after SIGKILL. Can be moved, but not copied. Use it from one thread only.
 class DataDirLock {
  public:
-  DataDirLock() = default;
-  DataDirLock(DataDirLock&& other) noexcept
-      : fd_(std::exchange(other.fd_, -1)), directory_(std::exchange(other.directory_, -1)) {}
-  DataDirLock& operator=(DataDirLock&& other) noexcept {
-    std::swap(fd_, other.fd_);  // `other` gets our old locks, and releases them
-    std::swap(directory_, other.directory_);
-    return *this;
-  }
-  ~DataDirLock();
-
   // Locks the file <data_dir>.lock and, if it exists, the directory itself. Both locks are needed:
   // if two containers mount the same volume as their data directory, each container has a lock file
   // of its own beside the directory.
@@ -31,9 +21,8 @@ class DataDirLock {
   static Result<DataDirLock> take(const std::string& data_dir);
 
  private:
-  explicit DataDirLock(int fd) noexcept : fd_(fd) {}
-  int fd_ = -1;
-  int directory_ = -1;
+  FileDescriptor fd_;
+  FileDescriptor directory_;
 };
 
 }  // namespace spilo::node

@@ -1,6 +1,7 @@
 #include "spilo/node/log_sink.hpp"
 
 #include <fcntl.h>
+#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -19,6 +20,7 @@
 #include <thread>
 #include <utility>
 
+#include "os/file_descriptor.hpp"
 #include "spilo/core/json.hpp"
 
 namespace spilo {
@@ -33,14 +35,7 @@ std::string timestamp(std::int64_t at, const std::string& format) {
     return std::string(text.data(),
                        std::strftime(text.data(), text.size(), format.c_str(), &local));
   }
-  return fmt::format("{:04}-{:02}-{:02} {:02}:{:02}:{:02},{:03}",
-                     local.tm_year + 1900,
-                     local.tm_mon + 1,
-                     local.tm_mday,
-                     local.tm_hour,
-                     local.tm_min,
-                     local.tm_sec,
-                     at % 1000);
+  return fmt::format("{:%Y-%m-%d %H:%M:%S},{:03}", local, at % 1000);
 }
 
 // Puts a message on one line, so that text from a server or a client can't forge a log line.
@@ -135,11 +130,6 @@ class File {
  public:
   explicit File(const config::LogOptions& options)
       : options_(options), path_(options.dir + "/patroni.log") {}
-  ~File() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  File(const File&) = delete;
-  File& operator=(const File&) = delete;
 
   void write(std::string_view line) {
     if (options_.dir.empty()) {
@@ -147,14 +137,15 @@ class File {
       return;
     }
     // Without old files, the log goes on in the same file, as in Patroni.
-    if (fd_ >= 0 && options_.files > 0 &&
+    if (fd_ && options_.files > 0 &&
         written_ + static_cast<std::int64_t>(line.size()) > options_.file_bytes)
       rotate();
-    if (fd_ < 0) open();
+    if (!fd_) open();
     // If the last write has failed, for example on a full disk, the file may end with an incomplete
     // line. Then begin a new line first.
-    const bool written = fd_ >= 0 && (!told_ || write_all(fd_, "\n")) && write_all(fd_, line);
-    if (fd_ >= 0 && !written) tell();
+    const bool written =
+        fd_ && (!told_ || write_all(fd_.get(), "\n")) && write_all(fd_.get(), line);
+    if (fd_ && !written) tell();
     if (!written) {
       write_all(STDERR_FILENO, line);
       return;
@@ -172,17 +163,16 @@ class File {
     if (!std::exchange(told_, true)) write_all(STDERR_FILENO, problem);
   }
   void open() {
-    fd_ = ::open(path_.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0666);
-    if (fd_ < 0) return tell();
-    if (options_.mode != 0) ::fchmod(fd_, static_cast<mode_t>(options_.mode));
+    fd_.reset(::open(path_.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0666));
+    if (!fd_) return tell();
+    if (options_.mode != 0) ::fchmod(fd_.get(), static_cast<mode_t>(options_.mode));
     struct stat info {};
-    ::fstat(fd_, &info);
+    ::fstat(fd_.get(), &info);
     written_ = info.st_size;
   }
   // Renames the full log file to patroni.log.1, after each older file has got the next number.
   void rotate() {
-    ::close(fd_);
-    fd_ = -1;
+    fd_.reset();
     for (int n = options_.files; n > 1; --n)
       std::rename(fmt::format("{}.{}", path_, n - 1).c_str(),
                   fmt::format("{}.{}", path_, n).c_str());
@@ -191,7 +181,7 @@ class File {
 
   config::LogOptions options_;
   std::string path_;
-  int fd_ = -1;
+  FileDescriptor fd_;
   std::int64_t written_ = 0;
   bool told_ = false;
 };

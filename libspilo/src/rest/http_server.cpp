@@ -3,6 +3,7 @@
 // and its own answer if the client is too slow.
 #include "rest/http_server.hpp"
 
+#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -18,7 +19,6 @@
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/status.hpp>
 #include <boost/beast/http/string_body.hpp>
-#include <ctime>
 
 #include "rest/socket_owner.hpp"
 #include "session.hpp"
@@ -43,19 +43,8 @@ std::string without_line_ends(std::string text) {
 
 // "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110). strftime() would use the program's locale.
 std::string http_date(WallTime time) {
-  constexpr std::string_view days = "SunMonTueWedThuFriSat";
-  constexpr std::string_view months = "JanFebMarAprMayJunJulAugSepOctNovDec";
-  const std::time_t seconds = std::chrono::system_clock::to_time_t(time);
-  std::tm utc{};
-  ::gmtime_r(&seconds, &utc);
-  return fmt::format("{}, {:02} {} {} {:02}:{:02}:{:02} GMT",
-                     days.substr(static_cast<std::size_t>(utc.tm_wday) * 3, 3),
-                     utc.tm_mday,
-                     months.substr(static_cast<std::size_t>(utc.tm_mon) * 3, 3),
-                     utc.tm_year + 1900,
-                     utc.tm_hour,
-                     utc.tm_min,
-                     utc.tm_sec);
+  return fmt::format("{:%a, %d %b %Y %H:%M:%S} GMT",
+                     fmt::gmtime(std::chrono::system_clock::to_time_t(time)));
 }
 
 // The status and the text with which the server answers a request that the parser has refused.

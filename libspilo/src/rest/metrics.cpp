@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/algorithm/string/replace.hpp>
 #include <limits>
 
 #include "forecast.hpp"
@@ -35,17 +36,11 @@ constexpr std::string_view state_values =
     "4=creating_replica, 5=running, 6=starting, 7=bootstrap_starting, 8=start_failed, "
     "9=restarting, 10=restart_failed, 11=stopping, 12=stopped, 13=stop_failed, 14=crashed\n";
 
-std::string escaped(std::string_view label) {
-  std::string out;
-  for (const char c : label) {
-    if (c == '\n') {
-      out += "\\n";
-      continue;
-    }
-    if (c == '\\' || c == '"') out += '\\';
-    out += c;
-  }
-  return out;
+std::string escaped(std::string label) {
+  boost::replace_all(label, "\\", "\\\\");
+  boost::replace_all(label, "\"", "\\\"");
+  boost::replace_all(label, "\n", "\\n");
+  return label;
 }
 
 class Page {

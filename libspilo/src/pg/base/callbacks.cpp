@@ -4,6 +4,7 @@
 
 #include "base/script_hint.hpp"
 #include "base/start_program.hpp"
+#include "os/host_programs.hpp"
 #include "pg/base/command.hpp"
 
 namespace spilo::pg {
@@ -12,7 +13,7 @@ void Callbacks::run(const std::string& command_line,
                     const std::string& action,
                     const std::string& role,
                     const Scope& scope) {
-  const auto words = split_command_line(command_line);
+  const auto words = command_words(command_line);
   if (!words || words->empty()) {
     log_.warning("callback {}: a quote is not closed: {}", action, command_line);
     return;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <array>
+#include <boost/algorithm/string/replace.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/deferred.hpp>
 #include <boost/asio/experimental/parallel_group.hpp>
@@ -122,14 +123,11 @@ struct ProcessLine {
 
 // Reads /proc/<pid>/stat. Returns nothing if there is no such process.
 std::optional<ProcessLine> look_at(const char* pid) {
-  std::array<char, 512> buffer{};
-  const FileDescriptor fd(::open(fmt::format("/proc/{}/stat", pid).c_str(), O_RDONLY | O_CLOEXEC));
-  if (fd.get() < 0) return std::nullopt;
-  const auto got = ::read(fd.get(), buffer.data(), buffer.size() - 1);
-  if (got <= 0) return std::nullopt;
+  const auto text = read_file(fmt::format("/proc/{}/stat", pid));
+  if (text.has_error()) return std::nullopt;
   // The command name is in parentheses and can contain any character. So read the other fields
   // behind the last closing parenthesis.
-  const char* after = std::strrchr(buffer.data(), ')');
+  const char* after = std::strrchr(text->c_str(), ')');
   if (after == nullptr) return std::nullopt;
   ProcessLine out;
   unsigned long user = 0;
@@ -241,20 +239,9 @@ std::string Outcome::last_words() const {
     const auto line = text.find('\n');
     if (line != std::string_view::npos && line + 1 < text.size()) text.remove_prefix(line + 1);
   }
-  std::string out;
-  for (const char c : text) {
-    if (c == '\r') continue;
-    if (c == '\n') {
-      out += " | ";
-    } else {
-      out += c;
-    }
-  }
+  auto out = boost::replace_all_copy(std::string(text), "\n", " | ");
+  std::erase(out, '\r');
   return out.empty() ? "(it said nothing)" : out;
-}
-
-Result<pid_t> start_program(const Command& command, int output) {
-  return start_program(command, output, -1);
 }
 
 Result<pid_t> start_program(const Command& command, int output, int lock) {
@@ -474,10 +461,6 @@ TimePoint Patience::more_time(pid_t leader) {
   // anyway.
   if (effort.ticks >= begun + ticks_of_work || effort.waits_for_disk) progressed();
   return deadline();
-}
-
-std::optional<std::vector<std::string>> split_command_line(std::string_view text) {
-  return command_words(text);
 }
 
 }  // namespace spilo::pg

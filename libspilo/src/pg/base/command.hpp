@@ -67,9 +67,9 @@ class Outcome {
 
 // Starts a program in a session of its own. Its stdin is /dev/null, its signal dispositions and
 // signal mask are the defaults, and it inherits none of our other descriptors. `output` becomes its
-// stdout and stderr. The caller closes `output`.
+// stdout and stderr. The caller closes `output`. The program also inherits `lock`, unless that is -1.
 //   command_failed   the program could not be started; the text has the reason
-Result<pid_t> start_program(const Command& command, int output);
+Result<pid_t> start_program(const Command& command, int output, int lock = -1);
 
 // Returns a descriptor that becomes readable when the process ends; -1 if the process has already
 // gone.
@@ -139,9 +139,5 @@ class Patience {
   std::string last_;
   std::uint64_t ticks_ = 0;
 };
-
-// Splits a command line into words as a shell does (quotes and backslashes), but without running a
-// shell. Returns nothing if a quote is not closed.
-std::optional<std::vector<std::string>> split_command_line(std::string_view text);
 
 }  // namespace spilo::pg

@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <array>
 #include <boost/algorithm/string/classification.hpp>
+#include <boost/algorithm/string/replace.hpp>
 #include <boost/algorithm/string/split.hpp>
 #include <boost/algorithm/string/trim.hpp>
 #include <boost/asio/as_tuple.hpp>
@@ -506,12 +507,7 @@ std::string sql_literal(std::string_view text) {
 }
 
 std::string sql_identifier(std::string_view text) {
-  std::string out = "\"";
-  for (const char c : text) {
-    if (c == '"') out += c;
-    out += c;
-  }
-  return out + "\"";
+  return '"' + boost::replace_all_copy(std::string(text), "\"", "\"\"") + '"';
 }
 
 std::string sqlstate_in(std::string_view message) {

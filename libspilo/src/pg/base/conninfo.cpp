@@ -4,7 +4,9 @@
 #include <libpq-fe.h>
 
 #include <algorithm>
+#include <iomanip>
 #include <set>
+#include <sstream>
 
 namespace spilo::pg {
 
@@ -31,17 +33,7 @@ std::string conninfo_text(const std::vector<Assignment>& pairs) {
     out += key + '=';
 
     const bool plain = !value.empty() && value.find_first_of(" '\\\t\n") == std::string::npos;
-    if (plain) {
-      out += value;
-      continue;
-    }
-
-    out += '\'';
-    for (const char c : value) {
-      if (c == '\'' || c == '\\') out += '\\';
-      out += c;
-    }
-    out += '\'';
+    out += plain ? value : (std::ostringstream() << std::quoted(value, '\'')).str();
   }
   return out;
 }

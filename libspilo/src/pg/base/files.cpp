@@ -12,6 +12,7 @@
 #include <set>
 
 #include "guard/end_server.hpp"
+#include "os/file_descriptor.hpp"
 #include "os/read_file.hpp"
 #include "os/replace_file.hpp"
 
@@ -87,10 +88,8 @@ std::string parent_of(const std::string& path) {
 }
 
 void sync_directory(const std::string& path) noexcept {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (fd < 0) return;
-  ::fsync(fd);
-  ::close(fd);
+  const FileDescriptor directory(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (directory) ::fsync(directory.get());
 }
 
 Result<std::string> read_file(const std::string& path) {
@@ -132,13 +131,10 @@ Result<void> write_files(const std::vector<NewFile>& files) {
 }
 
 Result<void> write_unsynced(const std::string& path, std::string_view content) {
-  const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-  if (fd < 0) return file_error("create", path);
-  const auto put = ::write(fd, content.data(), content.size());
-  const auto written =
-      put == static_cast<ssize_t>(content.size()) ? Result<void>() : file_error("write", path);
-  ::close(fd);
-  return written;
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  if (!file) return file_error("create", path);
+  const auto put = ::write(file.get(), content.data(), content.size());
+  return put == static_cast<ssize_t>(content.size()) ? Result<void>() : file_error("write", path);
 }
 
 }  // namespace spilo::pg

@@ -7,9 +7,6 @@
 
 namespace spilo::pg {
 
-// Like the public start_program(), but the program also inherits `lock`, unless that is -1.
-Result<pid_t> start_program(const Command& command, int output, int lock);
-
 // A program whose status is known even if other code of this process reaps it.
 struct Child {
   pid_t pid = 0;

@@ -1,6 +1,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/algorithm/string/replace.hpp>
 #include <cstdlib>
 #include <utility>
 
@@ -35,17 +36,8 @@ std::string copy_progress(std::string_view piece) {
 // Returns a tablespace mapping as pg_basebackup expects it: "old=new". An equals sign inside a path
 // gets a backslash.
 std::string mapping_text(const Assignment& mapping) {
-  std::string out;
-  const auto add = [&](std::string_view path) {
-    for (const char c : path) {
-      if (c == '=') out += '\\';
-      out += c;
-    }
-  };
-  add(mapping.first);
-  out += '=';
-  add(mapping.second);
-  return out;
+  return boost::replace_all_copy(mapping.first, "=", "\\=") + '=' +
+         boost::replace_all_copy(mapping.second, "=", "\\=");
 }
 
 Assignment parse_mapping(std::string_view text) {

@@ -18,6 +18,7 @@
 #include "copy/method_files.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "datadir/writers.hpp"
+#include "os/host_programs.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -95,7 +96,7 @@ Async<void> Copier::run(DirectoryMethod method,
                         CommandOptions arguments,
                         std::string directory,
                         Duration first) {
-  const auto words = split_command_line(method.command);
+  const auto words = command_words(method.command);
   if (!words || words->empty())
     co_return Error(errc::invalid_argument, method.name + ".command: a quote is not closed");
   auto written = configuration_.write_passfile();

@@ -14,6 +14,7 @@
 #include "datadir/creation_tag.hpp"
 #include "datadir/writers.hpp"
 #include "model/session_timeouts.hpp"
+#include "os/host_programs.hpp"
 #include "pg/base/command.hpp"
 #include "runtime/is_cancelled.hpp"
 #include "settings/settings.hpp"
@@ -132,7 +133,7 @@ Async<void> NewCluster::create_users(bool restored) {
 
 Async<void> NewCluster::run_post_bootstrap() {
   if (options_.post_bootstrap.empty()) co_return Result<void>{};
-  const auto words = split_command_line(options_.post_bootstrap);
+  const auto words = command_words(options_.post_bootstrap);
   if (!words || words->empty())
     co_return Error(errc::invalid_argument, "bootstrap.post_bootstrap: a quote is not closed");
   const auto file = postmaster_.live();

@@ -1,32 +1,18 @@
 #include "datadir/disk_check.hpp"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <boost/asio/dispatch.hpp>
 #include <string>
+#include <tuple>
 #include <utility>
 #include <vector>
 
+#include "os/read_file.hpp"
 #include "runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 namespace asio = boost::asio;
-namespace {
-
-// Ignores errors, because the agent will read the file itself and report them. This read only shows
-// whether the disk hangs.
-void touch(const std::string& path) noexcept {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return;
-  char buffer[8192];
-  while (::read(fd, buffer, sizeof buffer) > 0) {
-  }
-  ::close(fd);
-}
-
-}  // namespace
 
 Async<void> DiskCheck::answers(TimePoint deadline) {
   if (!looking_) {
@@ -39,7 +25,7 @@ Async<void> DiskCheck::answers(TimePoint deadline) {
          {&places_.copying_marker(), &places_.creating_marker(), &places_.rewinding_marker()})
       paths.push_back(*marker);
     const auto touch_all = [paths = std::move(paths)] {
-      for (const auto& path : paths) touch(path);
+      for (const auto& path : paths) std::ignore = read_whole_file(path);
     };
     looking_ = start_disk_work(background_.executor(), touch_all);
     // Without a free file descriptor or thread, assume that the disk answers.

@@ -10,6 +10,7 @@
 #include "base/files.hpp"
 #include "guard/end_server.hpp"
 #include "model/codec.hpp"
+#include "os/read_file.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "settings/listen_address.hpp"
 #include "wal/log_end.hpp"
@@ -38,11 +39,8 @@ void look_at_wal_files(const std::string& data_dir, NodeView& view) {
 
 // Whether the file system has failed, for example because its volume is lost.
 bool has_failed(const std::string& data_dir) {
-  const int fd = ::open((data_dir + "/PG_VERSION").c_str(), O_RDONLY | O_CLOEXEC);
-  char byte = 0;
-  const bool read = fd >= 0 && ::read(fd, &byte, 1) >= 0;
-  const int problem = read ? 0 : errno;
-  if (fd >= 0) ::close(fd);
+  const auto version = read_whole_file(data_dir + "/PG_VERSION");
+  const int problem = version ? 0 : version.error().value();
   return problem == EIO || problem == ESTALE;
 }
 

@@ -10,6 +10,7 @@
 #include "base/probe.hpp"
 #include "model/session_timeouts.hpp"
 #include "settings/settings.hpp"
+#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -46,8 +47,7 @@ ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_ti
   out.set("application_name", "libspilo");
   out.set("client_encoding", "UTF8");
   // Since PostgreSQL 17, a login trigger that fails or hangs could lock the agent out.
-  const auto version = read_file(options_.data_dir + "/PG_VERSION");
-  const int major = version.has_value() ? std::atoi(version->c_str()) : 0;
+  const int major = major_of_data(options_.data_dir);
   const bool has_login_triggers = major >= 17;
   out.set("options",
           fmt::format("{} -c statement_timeout={} -c search_path=pg_catalog "

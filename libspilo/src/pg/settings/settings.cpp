@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/algorithm/string/replace.hpp>
 #include <cctype>
 #include <map>
 
@@ -557,13 +558,8 @@ std::string with_present_account(const std::string& conninfo,
 
 std::string passfile_text(const PgOptions& options) {
   std::string out;
-  const auto escaped = [](std::string_view text) {
-    std::string escaped_text;
-    for (const char c : text) {
-      if (c == ':' || c == '\\') escaped_text += '\\';
-      escaped_text += c;
-    }
-    return escaped_text;
+  const auto escaped = [](const std::string& text) {
+    return boost::replace_all_copy(boost::replace_all_copy(text, "\\", "\\\\"), ":", "\\:");
   };
   for (const auto* account : {&options.replication, &options.rewind, &options.superuser}) {
     if (account->username.empty() || account->password.empty()) continue;

@@ -1,6 +1,8 @@
 // Runs scripts that operators have configured.
 #include "impl.hpp"
 
+#include "os/host_programs.hpp"
+
 namespace spilo::pg {
 
 namespace {
@@ -13,7 +15,7 @@ Async<void> PgController::Impl::run_script(std::string name,
                                            std::string command_line,
                                            Duration at_most,
                                            bool within_lease) {
-  const auto words = split_command_line(command_line);
+  const auto words = command_words(command_line);
   if (!words || words->empty())
     co_return Error(errc::invalid_argument, name + ": a quote is not closed");
 

@@ -28,15 +28,10 @@ namespace {
 
 constexpr std::array<std::string_view, 3> move_words = {"to new\n", "to old\n", "aside\n"};
 
-bool has_entry(const std::string& path) {
-  struct stat info {};
-  return ::lstat(path.c_str(), &info) == 0;
-}
-
 Result<void> move_entry(const std::string& from, const std::string& to, std::string_view name) {
   const auto source = fmt::format("{}/{}", from, name);
   const auto target = fmt::format("{}/{}", to, name);
-  if (!has_entry(source) || ::rename(source.c_str(), target.c_str()) == 0) return {};
+  if (!exists(source) || ::rename(source.c_str(), target.c_str()) == 0) return {};
   return file_error("rename to " + target, source);
 }
 
@@ -95,7 +90,7 @@ Result<void> Workspace::mark(std::string_view name) const {
 
 Result<void> Workspace::check_tablespace(const std::string& location) const {
   const auto folder = location + "/" + tablespace_folder(fresh());
-  if (!has_entry(folder)) return {};
+  if (!exists(folder)) return {};
   return Error(errc::conflict,
                folder +
                    " exists, and the new version needs this name. If another server uses it, "
@@ -134,11 +129,11 @@ Result<void> Workspace::recover() const {
 
 // The control file leaves first and arrives last, so no server can start on a mixture.
 Result<void> Workspace::exchange(const std::string& coming, const std::string& leaving) const {
-  if (!has_entry(coming + "/global")) return {};
+  if (!exists(coming + "/global")) return {};
   ::mkdir(leaving.c_str(), 0700);
   auto done = move_entry(data_, leaving, "global");
   for (const auto name : cluster_entries) {
-    if (!has_entry(fmt::format("{}/{}", coming, name))) continue;
+    if (!exists(fmt::format("{}/{}", coming, name))) continue;
     if (done.has_value()) done = move_entry(data_, leaving, name);
     if (done.has_value()) done = move_entry(coming, data_, name);
   }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/algorithm/hex.hpp>
 #include <charconv>
 #include <chrono>
 #include <cstring>
@@ -22,9 +23,7 @@ using namespace std::chrono_literals;
 namespace {
 
 std::string to_hex(std::string_view bytes) {
-  std::string hex;
-  for (const char c : bytes) hex += fmt::format("{:02x}", static_cast<unsigned char>(c));
-  return hex;
+  return boost::algorithm::hex_lower(std::string(bytes));
 }
 
 // Returns a part of a file as hexadecimal text. Empty if it can't be read.

@@ -17,6 +17,7 @@
 #include "base/bytes.hpp"
 #include "base/files.hpp"
 #include "core/numbers.hpp"
+#include "os/file_descriptor.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -35,10 +36,9 @@ constexpr std::size_t aligned(std::size_t length) noexcept {
 
 std::string read_at(const std::string& path, std::uint64_t offset, std::size_t length) {
   std::string bytes(length, '\0');
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return {};
-  const auto got = ::pread(fd, bytes.data(), length, static_cast<off_t>(offset));
-  ::close(fd);
+  const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return {};
+  const auto got = ::pread(file.get(), bytes.data(), length, static_cast<off_t>(offset));
   return got == static_cast<ssize_t>(length) ? bytes : std::string();
 }
 
@@ -151,15 +151,13 @@ std::vector<Limit> limits(const ControlData& control, const std::vector<Timeline
 
 // Replaces the bytes from `begin` on by zeros.
 Result<void> clear_rest(const std::string& path, std::uint64_t begin, std::uint64_t size) {
-  const int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return file_error("open", path);
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CLOEXEC));
+  if (!file) return file_error("open", path);
   const auto from = static_cast<off_t>(begin);
-  bool done = ::ftruncate(fd, from) == 0;
-  if (done) errno = ::posix_fallocate(fd, from, static_cast<off_t>(size - begin));
-  done = done && errno == 0 && ::fsync(fd) == 0;
-  const auto error = file_error("clear the end of", path);
-  ::close(fd);
-  if (!done) return error;
+  bool done = ::ftruncate(file.get(), from) == 0;
+  if (done) errno = ::posix_fallocate(file.get(), from, static_cast<off_t>(size - begin));
+  done = done && errno == 0 && ::fsync(file.get()) == 0;
+  if (!done) return file_error("clear the end of", path);
   return {};
 }
 
@@ -168,20 +166,19 @@ Result<void> copy_missing_pages(const Segment& parent,
                                 const Segment& own,
                                 std::uint64_t first,
                                 std::uint64_t shared) {
-  const int fd = ::open(own.path.c_str(), O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return file_error("open", own.path);
+  const FileDescriptor file(::open(own.path.c_str(), O_WRONLY | O_CLOEXEC));
+  if (!file) return file_error("open", own.path);
   bool done = true;
   for (auto page = first; done && page * own.page_size < shared; ++page) {
     if (own.has_page(page)) continue;
     const auto offset = page * own.page_size;
     const auto bytes = parent.read(page, std::min(own.page_size, shared - offset));
-    done = !bytes.empty() && ::pwrite(fd, bytes.data(), bytes.size(), static_cast<off_t>(offset)) ==
-                                 static_cast<ssize_t>(bytes.size());
+    done = !bytes.empty() &&
+           ::pwrite(file.get(), bytes.data(), bytes.size(), static_cast<off_t>(offset)) ==
+               static_cast<ssize_t>(bytes.size());
   }
-  done = done && ::fsync(fd) == 0;
-  const auto error = file_error("complete", own.path);
-  ::close(fd);
-  if (!done) return error;
+  done = done && ::fsync(file.get()) == 0;
+  if (!done) return file_error("complete", own.path);
   return {};
 }
 
