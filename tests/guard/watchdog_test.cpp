@@ -71,7 +71,7 @@ TEST_CASE("an active watchdog takes new options only with the next renewal") {
   REQUIRE(ok(dog.activate(30s, 10s)));
   first.read();
 
-  options.safety_margin = 2;
+  options.safety_margin_s = 2;
   dog.reconfigure(options);
   CHECK(first.read().empty());
   CHECK(dog.margin(30s, 10s) == 5s);
@@ -105,7 +105,7 @@ TEST_CASE(
     "required") {
   Fifo fifo;
   auto options = testing(fifo.path);
-  options.safety_margin = -1;
+  options.safety_margin_s = -1;
   {
     DeviceWatchdog dog(options);
     REQUIRE(ok(dog.activate(30s, 10s)));
@@ -113,7 +113,7 @@ TEST_CASE(
     dog.disable();
     fifo.read();
   }
-  options.safety_margin = 25;
+  options.safety_margin_s = 25;
   std::vector<std::string> told;
   const Logger logger(LogLevel::warning,
                       [&](LogLevel, std::string_view text) { told.emplace_back(text); });
@@ -133,7 +133,7 @@ TEST_CASE(
 TEST_CASE("a ttl that became too short switches the watchdog off, which would reset the machine") {
   Fifo fifo;
   auto options = testing(fifo.path);
-  options.safety_margin = 25;
+  options.safety_margin_s = 25;
   DeviceWatchdog dog(options);
   CHECK(dog.margin(40s, 10s) == 25s);
   REQUIRE(ok(dog.activate(40s, 10s)));

@@ -107,7 +107,7 @@ Result<void> DeviceWatchdog::open_with(int timeout_s) {
 }
 
 int DeviceWatchdog::timeout_for(int ttl_s) const noexcept {
-  return options_.safety_margin < 0 ? ttl_s / 2 : ttl_s - options_.safety_margin;
+  return options_.safety_margin_s < 0 ? ttl_s / 2 : ttl_s - options_.safety_margin_s;
 }
 
 Duration DeviceWatchdog::margin(Duration ttl, Duration loop_wait) const noexcept {
@@ -128,8 +128,8 @@ Result<void> DeviceWatchdog::activate(Duration ttl, Duration loop_wait) {
   // shorter than the configured ttl. Rounding up gives the configured ttl again. With a
   // safety_margin of 0, round down: otherwise the device would reset the machine only after the
   // lease has expired.
-  const int ttl_s =
-      to_seconds(options_.safety_margin == 0 ? ttl : std::chrono::ceil<std::chrono::seconds>(ttl));
+  const int ttl_s = to_seconds(
+      options_.safety_margin_s == 0 ? ttl : std::chrono::ceil<std::chrono::seconds>(ttl));
   const int timeout_s = timeout_for(ttl_s);
   Result<void> done;
   if (timeout_s < 1 || timeout_s < to_seconds(loop_wait)) {

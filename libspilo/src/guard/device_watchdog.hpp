@@ -6,21 +6,14 @@
 #include <string>
 
 #include "ports/guard.hpp"
+#include "spilo/config/config.hpp"
 #include "spilo/core/log.hpp"
 
 namespace spilo {
 
-struct WatchdogOptions {
-  enum class Mode { off, automatic, required };
-  Mode mode = Mode::automatic;
-  std::string device = "/dev/watchdog";
-  // The device resets the machine this many seconds before the lease ends. -1: the device resets
-  // the machine after half of the ttl.
-  int safety_margin = 5;
-  // Set by `driver: testing`: `device` is a fifo that gets the commands as text, such as
-  // "Ctimeout=N\n", "1" or "V".
-  bool testing_driver = false;
-};
+// The device resets the machine `safety_margin_s` seconds before the lease ends. The testing driver
+// writes the commands as text, such as "Ctimeout=N\n", "1" or "V".
+using config::WatchdogOptions;
 
 // Call these functions from one strand only. They do not block it, because they only write a few
 // bytes to a character device.

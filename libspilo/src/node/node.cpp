@@ -86,7 +86,7 @@ bool Node::Impl::make_parts() {
     guard.emplace(executor, node::guard_options(config), logger);
   else
     logger.warning("the guard is off: nothing ends PostgreSQL when this agent hangs or is killed");
-  watchdog = std::make_unique<DeviceWatchdog>(node::watchdog_options(config.watchdog), logger);
+  watchdog = std::make_unique<DeviceWatchdog>(config.watchdog, logger);
   peers = std::make_unique<net::HttpPeers>(executor, clock, node::peer_options(config));
   peers->choose_proof_by([this](const NodeName& member) {
     const auto status = board.get();
@@ -310,8 +310,7 @@ void Node::Impl::apply(config::Config next) {
       next.node->identity.api_url = config.node->identity.api_url;
     }
   }
-  if (watchdog && next.watchdog != config.watchdog)
-    watchdog->reconfigure(node::watchdog_options(next.watchdog));
+  if (watchdog && next.watchdog != config.watchdog) watchdog->reconfigure(next.watchdog);
   const auto account = config.node->postgresql.replication;
   const auto used_password = pg_options().replication.password;
   config = std::move(next);

@@ -87,25 +87,6 @@ GuardOptions guard_options(const config::Config& config) {
   return out;
 }
 
-WatchdogOptions watchdog_options(const config::WatchdogOptions& watchdog) {
-  WatchdogOptions out;
-  switch (watchdog.mode) {
-    case config::WatchdogOptions::Mode::off:
-      out.mode = WatchdogOptions::Mode::off;
-      break;
-    case config::WatchdogOptions::Mode::automatic:
-      out.mode = WatchdogOptions::Mode::automatic;
-      break;
-    case config::WatchdogOptions::Mode::required:
-      out.mode = WatchdogOptions::Mode::required;
-      break;
-  }
-  out.device = watchdog.device;
-  out.safety_margin = watchdog.safety_margin_s;
-  out.testing_driver = watchdog.testing_driver;
-  return out;
-}
-
 std::vector<std::string> fixed_differences(const config::Config& now, const config::Config& next) {
   std::vector<std::string> out;
   const auto compare = [&out](bool same, const char* key) {

@@ -4,7 +4,6 @@
 #include <string>
 #include <vector>
 
-#include "guard/device_watchdog.hpp"
 #include "guard/process_guard.hpp"
 #include "net/http_peers.hpp"
 #include "rest/access.hpp"
@@ -18,7 +17,6 @@ rest::AccessOptions access_options(const config::RestOptions& rest);
 std::optional<rest::TlsServerOptions> tls_options(const config::RestOptions& rest);
 net::HttpPeersOptions peer_options(const config::Config& config);
 GuardOptions guard_options(const config::Config& config);
-WatchdogOptions watchdog_options(const config::WatchdogOptions& watchdog);
 
 // Returns the names of the settings that have changed, but take effect only when the agent is
 // restarted.
