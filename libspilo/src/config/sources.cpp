@@ -115,8 +115,7 @@ void add_file(json::Value& document, const std::string& file, Reporter& report) 
   if (!add_text(document, *text, file, report) || !readable_by_everybody(file)) return;
   report.add_located({.severity = Problem::Severity::warning,
                       .message = "holds passwords and can be read by every user of this machine; "
-                                 "chmod 600 it, or move them "
-                                 "to files of their own (password_file)",
+                                 "chmod 600 it, or move them to files of their own (password_file)",
                       .file = file});
 }
 

@@ -21,8 +21,8 @@ class DataDirLock {
   static Result<DataDirLock> take(const std::string& data_dir);
 
  private:
-  FileDescriptor fd_;
   FileDescriptor directory_;
+  FileDescriptor fd_;
 };
 
 }  // namespace spilo::node

@@ -24,6 +24,8 @@ Async<void> DiskCheck::answers(TimePoint deadline) {
     for (const auto* marker :
          {&places_.copying_marker(), &places_.creating_marker(), &places_.rewinding_marker()})
       paths.push_back(*marker);
+    // Ignores errors, because the agent will read the file itself and report them. This read only
+    // shows whether the disk hangs.
     const auto touch_all = [paths = std::move(paths)] {
       for (const auto& path : paths) std::ignore = read_whole_file(path);
     };

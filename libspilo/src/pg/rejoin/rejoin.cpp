@@ -66,7 +66,7 @@ LocalEnd local_end(const RejoinFacts& facts) {
       out.timeline = local.min_recovery_timeline;
   } else {
     out.as_primary = true;
-    // Until the first checkpoint after a promotion, only this field has the new timeline.
+    // Until the first checkpoint after a promotion, only min_recovery_timeline has the new timeline.
     out.timeline = local.reached_timeline();
     out.known = facts.local_wal_end.has_value() || facts.lacks_wal;
     out.end = facts.local_wal_end.value_or(facts.lacks_wal ? checkpoint_record_end(local) : Lsn{});

@@ -1,6 +1,5 @@
 // Runs scripts that operators have configured.
 #include "impl.hpp"
-
 #include "os/host_programs.hpp"
 
 namespace spilo::pg {

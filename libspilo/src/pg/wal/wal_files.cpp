@@ -19,8 +19,6 @@ std::string segment_with(Lsn position, std::uint64_t segment_size) {
   return fmt::format("{:08X}{:08X}", segment / per_log, segment % per_log);
 }
 
-// PostgreSQL sends the last segment of a timeline only from the file of the next timeline. If that timeline also
-// ends in this segment, a promotion with archive_mode has renamed its file to NAME.partial.
 std::string segment_name(TimelineId timeline, Lsn position, std::uint64_t segment_size) {
   return fmt::format("{:08X}{}", to_int(timeline), segment_with(position, segment_size));
 }
@@ -34,6 +32,8 @@ std::vector<TimelineEnd> read_history(const std::string& data_dir, TimelineId ti
   return text.has_value() ? parse_timeline_history(*text) : std::vector<TimelineEnd>();
 }
 
+// PostgreSQL sends the last segment of a timeline only from the file of the next timeline. If that timeline also
+// ends in this segment, a promotion with archive_mode has renamed its file to NAME.partial.
 std::string sent_file(Lsn position,
                       std::uint64_t segment_size,
                       const std::vector<TimelineEnd>& history) {
