@@ -14,6 +14,7 @@
 #include "datadir/creation_tag.hpp"
 #include "datadir/writers.hpp"
 #include "model/session_timeouts.hpp"
+#include "os/host_programs.hpp"
 #include "pg/base/command.hpp"
 #include "runtime/is_cancelled.hpp"
 #include "settings/settings.hpp"
@@ -132,7 +133,7 @@ Async<void> NewCluster::create_users(bool restored) {
 
 Async<void> NewCluster::run_post_bootstrap() {
   if (options_.post_bootstrap.empty()) co_return Result<void>{};
-  const auto words = split_command_line(options_.post_bootstrap);
+  const auto words = command_words(options_.post_bootstrap);
   if (!words || words->empty())
     co_return Error(errc::invalid_argument, "bootstrap.post_bootstrap: a quote is not closed");
   const auto file = postmaster_.live();
@@ -149,7 +150,8 @@ Async<void> NewCluster::run_post_bootstrap() {
   for (const auto& [variable, key] : {std::pair("PGHOST", "host"), std::pair("PGPORT", "port")})
     if (const auto* value = params.find(key)) command.env(variable, *value);
   command.env("PGPASSFILE", places_.passfile());
-  command.env("PGOPTIONS", without_timeouts(programs_.major()) + " -c synchronous_commit=local");
+  command.env("PGOPTIONS",
+              internal_session_options(programs_.major()) + " -c synchronous_commit=local");
   // The script outlives an agent that is killed. With this mark, the next agent ends it.
   command.env(writes_to, post_bootstrap_mark(places_.data_dir()));
   say_("running post_bootstrap");

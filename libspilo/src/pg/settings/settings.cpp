@@ -4,12 +4,14 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/algorithm/string/replace.hpp>
 #include <cctype>
 #include <map>
 
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "core/comma_list.hpp"
+#include "core/lines.hpp"
 #include "model/postgresql_keys.hpp"
 #include "model/recovery_parameters.hpp"
 #include "model/shared_parameters.hpp"
@@ -433,10 +435,7 @@ std::string without_recovery_parameters(std::string_view auto_conf,
                                         std::string_view also,
                                         bool keeps_target) {
   std::string out;
-  while (!auto_conf.empty()) {
-    const auto end = auto_conf.find('\n');
-    const auto line = auto_conf.substr(0, end);
-    auto_conf.remove_prefix(end == std::string_view::npos ? auto_conf.size() : end + 1);
+  for (const auto line : split_lines(auto_conf)) {
     const auto begin = line.find_first_not_of(" \t");
     const auto name =
         begin == std::string_view::npos
@@ -559,13 +558,8 @@ std::string with_present_account(const std::string& conninfo,
 
 std::string passfile_text(const PgOptions& options) {
   std::string out;
-  const auto escaped = [](std::string_view text) {
-    std::string escaped_text;
-    for (const char c : text) {
-      if (c == ':' || c == '\\') escaped_text += '\\';
-      escaped_text += c;
-    }
-    return escaped_text;
+  const auto escaped = [](const std::string& text) {
+    return boost::replace_all_copy(boost::replace_all_copy(text, "\\", "\\\\"), ":", "\\:");
   };
   for (const auto* account : {&options.replication, &options.rewind, &options.superuser}) {
     if (account->username.empty() || account->password.empty()) continue;

@@ -115,7 +115,7 @@ std::optional<ConnectParams> survey_login(const PgOptions& options) {
   out.set("application_name", "libspilo doctor").set("client_encoding", "UTF8");
   out.set(
       "options",
-      without_timeouts(std::atoi(version->c_str())) +
+      internal_session_options(std::atoi(version->c_str())) +
           fmt::format(" -c statement_timeout=5s -c search_path=pg_catalog -c role=none -c jit=off "
                       "-c standard_conforming_strings=on -c default_transaction_read_only=on {}{}",
                       isolation_option,
@@ -124,9 +124,7 @@ std::optional<ConnectParams> survey_login(const PgOptions& options) {
 }
 
 Async<ServerFacts> survey_server(Clock& clock, ConnectParams login, TimePoint deadline) {
-  const auto session = co_await Connection::open(clock, std::move(login), deadline);
-  if (session.has_error()) co_return session.error();
-  const auto rows = co_await (*session)->query(survey_query, deadline);
+  const auto rows = co_await query_once(clock, std::move(login), survey_query, deadline);
   if (rows.has_error()) co_return rows.error();
 
   const auto answer = json::parse(rows->text(0, 0));

@@ -7,7 +7,6 @@
 #include <boost/asio/deferred.hpp>
 #include <boost/asio/experimental/parallel_group.hpp>
 #include <boost/asio/use_awaitable.hpp>
-#include <charconv>
 #include <chrono>
 #include <tuple>
 #include <utility>
@@ -17,22 +16,17 @@
 #include "base/background.hpp"
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "model/codec.hpp"
 #include "model/session_timeouts.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "settings/settings.hpp"
+#include "wal/wal_files.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
 
 namespace {
-
-std::uint32_t to_timeline(std::string_view text) {
-  std::uint32_t value = 0;
-  for (const char c : text)
-    if (c >= '0' && c <= '9') value = value * 10 + static_cast<std::uint32_t>(c - '0');
-  return value;
-}
 
 // Returns whether the server of `member` leads, if the server at its address has answered `state`.
 // Each standby of a cluster uses a slot with the name of its member, also under Patroni. So the slot
@@ -191,7 +185,7 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
   // Only a superuser may skip login triggers. Such a trigger may write, and its commit must not wait
   // for this node, which is no standby yet.
   out.set("options",
-          without_timeouts(programs_.major()) + " " + isolation_option +
+          internal_session_options(programs_.major()) + " " + isolation_option +
               " -c synchronous_commit=local" + (superuser ? " -c role=none" : "") +
               (superuser && programs_.major() >= 17 ? " -c event_triggers=off" : ""));
   out.set("connect_timeout", "10");
@@ -203,7 +197,7 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
 // it does not know.
 ConnectParams OtherServers::replication_login(const ha::Upstream& upstream) const {
   auto out = params_for(upstream, options_.replication);
-  out.set("replication", "true").set("options", without_timeouts(0));
+  out.set("replication", "true").set("options", internal_session_options(0));
   return out;
 }
 
@@ -348,7 +342,7 @@ Async<UpstreamState> OtherServers::ask_host(ha::Upstream upstream,
   if (identity.has_error())
     co_return identity.error().in("ask the upstream " + upstream.name.str());
   out.system_id = SystemId(std::string(identity->text(0, 0)));
-  out.timeline = TimelineId{to_timeline(identity->text(0, 1))};
+  out.timeline = TimelineId{first_number<std::uint32_t>(identity->text(0, 1))};
   out.flush = parse_lsn(identity->text(0, 2)).value_or(Lsn{});
   if (with_history && to_int(out.timeline) > 1) {
     const auto statement = fmt::format("TIMELINE_HISTORY {}", to_int(out.timeline));
@@ -392,8 +386,7 @@ boost::asio::awaitable<ha::Upstream> OtherServers::choose_host(ha::Upstream upst
 // Each site numbers its timelines by itself, so a promoted site can have a lower number than ours.
 bool OtherServers::has_left_our_history(const UpstreamState& other, TimelineId ours) const {
   if (other.timeline > ours) return true;
-  const auto text =
-      read_file(fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(ours)));
+  const auto text = read_file(history_path(places_.data_dir(), ours));
   if (text.has_error() || other.history.empty()) return false;
   auto history = parse_timeline_history(*text);
   history.push_back({ours, Lsn{}});
@@ -449,28 +442,18 @@ Async<bool> OtherServers::leads(ha::Upstream other,
 }
 
 Async<std::string> OtherServers::setting_of(ha::Upstream upstream, std::string name) const {
-  auto params = replication_login(upstream);
-  const auto deadline = clock_.now() + 5s;
-  auto opened = co_await Connection::open(clock_, params, deadline);
-  if (opened.has_error()) co_return opened.error();
-  const auto connection = std::move(*opened);
-  const auto answer = co_await connection->query("SHOW " + name, deadline);
+  const auto params = replication_login(upstream);
+  const auto answer = co_await query_once(clock_, params, "SHOW " + name, clock_.now() + 5s);
   if (answer.has_error()) co_return answer.error();
   co_return std::string(answer->text(0, 0));
 }
 
 Async<std::uint64_t> OtherServers::data_size(ha::Upstream upstream) const {
-  const auto deadline = clock_.now() + 5s;
-  auto opened = co_await Connection::open(clock_, params_for(upstream, rewind_account()), deadline);
-  if (opened.has_error()) co_return opened.error();
-  const auto connection = std::move(*opened);
-  const auto answer =
-      co_await connection->query("SELECT pg_tablespace_size('pg_default')", deadline);
+  const auto params = params_for(upstream, rewind_account());
+  const auto answer = co_await query_once(
+      clock_, params, "SELECT pg_tablespace_size('pg_default')", clock_.now() + 5s);
   if (answer.has_error()) co_return answer.error();
-  const auto text = answer->text(0, 0);
-  std::uint64_t size = 0;
-  std::from_chars(text.data(), text.data() + text.size(), size);
-  co_return size;
+  co_return first_number<std::uint64_t>(answer->text(0, 0));
 }
 
 Async<bool> OtherServers::ensure_slot(ha::Upstream upstream,
@@ -489,15 +472,12 @@ Async<bool> OtherServers::ensure_slot(ha::Upstream upstream,
 
 boost::asio::awaitable<bool> OtherServers::has_free_slot(ha::Upstream upstream,
                                                          std::string slot) const {
-  const auto deadline = clock_.now() + 5s;
-  auto opened = co_await Connection::open(clock_, params_for(upstream, rewind_account()), deadline);
-  if (opened.has_error()) co_return false;
-  const auto connection = std::move(*opened);
+  const auto params = params_for(upstream, rewind_account());
   const auto question = fmt::format(
       "SELECT count(*) > 0 FROM pg_replication_slots WHERE slot_name = {} AND "
       "slot_type = 'physical' AND NOT active AND wal_status IS DISTINCT FROM 'lost'",
       sql_literal(slot));
-  const auto answer = co_await connection->query(question, deadline);
+  const auto answer = co_await query_once(clock_, params, question, clock_.now() + 5s);
   co_return answer.has_value() && answer->is_true(0, 0);
 }
 
@@ -508,10 +488,8 @@ boost::asio::awaitable<bool> OtherServers::slot_keeps_wal(ha::Upstream upstream,
     co_return co_await has_free_slot(std::move(upstream), std::move(slot));
   const auto deadline = clock_.now() + 5s;
   const auto params = replication_login(upstream);
-  const auto opened = co_await Connection::open(clock_, params, deadline);
-  if (opened.has_error()) co_return false;
-  const auto state =
-      co_await (*opened)->query("READ_REPLICATION_SLOT " + sql_identifier(slot), deadline);
+  const auto state = co_await query_once(
+      clock_, params, "READ_REPLICATION_SLOT " + sql_identifier(slot), deadline);
   co_return state.has_value() && !state->text(0, 1).empty();  // restart_lsn
 }
 
@@ -571,10 +549,9 @@ Async<void> OtherServers::wait_for_checkpoint_on(ha::Upstream upstream, TimePoin
 Async<void> OtherServers::has_no_sockets(ha::Upstream upstream) const {
   const auto params = params_for(upstream, rewind_account());
   const auto deadline = answer_due(clock_, options_, 5s);
-  auto opened = co_await Connection::open(clock_, params, deadline);
-  if (opened.has_error()) co_return opened.error().in("before pg_rewind");
-  const auto connection = std::move(*opened);
-  const auto found = co_await connection->query(
+  const auto found = co_await query_once(
+      clock_,
+      params,
       "SELECT f FROM pg_ls_dir('.', true, false) f WHERE f ~ '^\\.s\\.PGSQL\\.[0-9]+$' LIMIT 1",
       deadline);
   if (found.has_error()) co_return found.error().in("before pg_rewind");

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/algorithm/hex.hpp>
 #include <charconv>
 #include <chrono>
 #include <cstring>
@@ -22,9 +23,7 @@ using namespace std::chrono_literals;
 namespace {
 
 std::string to_hex(std::string_view bytes) {
-  std::string hex;
-  for (const char c : bytes) hex += fmt::format("{:02x}", static_cast<unsigned char>(c));
-  return hex;
+  return boost::algorithm::hex_lower(std::string(bytes));
 }
 
 // Returns a part of a file as hexadecimal text. Empty if it can't be read.
@@ -122,8 +121,7 @@ Async<bool> UpstreamLog::has_our_checkpoint(ha::Upstream upstream, ControlData c
   const auto begin = to_int(control.checkpoint);
   const auto length =
       std::min(to_int(checkpoint_record_end(control)), (begin / size + 1) * size) - begin;
-  const auto name =
-      fmt::format("{:08X}{}", to_int(control.timeline), segment_with(control.checkpoint, size));
+  const auto name = segment_name(control.timeline, control.checkpoint, size);
   const auto ours = hex_of(places_.data_dir() + "/pg_wal/" + name, begin % size, length);
   if (ours.empty()) co_return false;
   const auto theirs = co_await read_there(upstream, "'" + name + "'", begin % size, length);

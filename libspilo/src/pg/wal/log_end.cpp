@@ -12,11 +12,12 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <charconv>
 #include <iterator>
 
 #include "base/bytes.hpp"
 #include "base/files.hpp"
+#include "core/numbers.hpp"
+#include "os/file_descriptor.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -35,10 +36,9 @@ constexpr std::size_t aligned(std::size_t length) noexcept {
 
 std::string read_at(const std::string& path, std::uint64_t offset, std::size_t length) {
   std::string bytes(length, '\0');
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return {};
-  const auto got = ::pread(fd, bytes.data(), length, static_cast<off_t>(offset));
-  ::close(fd);
+  const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return {};
+  const auto got = ::pread(file.get(), bytes.data(), length, static_cast<off_t>(offset));
   return got == static_cast<ssize_t>(length) ? bytes : std::string();
 }
 
@@ -74,17 +74,14 @@ std::vector<Segment> segments_of(const std::string& directory,
                                  const ControlData& control,
                                  bool newer = false) {
   const std::uint64_t size = control.wal_segment_size;
-  const auto timeline = std::max(control.timeline, control.min_recovery_timeline);
+  const auto timeline = control.reached_timeline();
   const auto prefix = fmt::format("{:08X}", to_int(timeline));
   std::vector<Segment> out;
   for (const auto& name : names_in(directory)) {
     if (name.size() != 24 || (newer ? name < prefix : !name.starts_with(prefix))) continue;
-    std::uint64_t log = 0;
-    std::uint64_t number = 0;
-    std::uint32_t line = 0;
-    std::from_chars(name.data(), name.data() + 8, line, 16);
-    std::from_chars(name.data() + 8, name.data() + 16, log, 16);
-    std::from_chars(name.data() + 16, name.data() + 24, number, 16);
+    const auto line = first_number<std::uint32_t>(name.substr(0, 8), 16);
+    const auto log = first_number<std::uint64_t>(name.substr(8, 8), 16);
+    const auto number = first_number<std::uint64_t>(name.substr(16), 16);
     out.push_back({directory + "/" + name,
                    (log << 32) + number * size,
                    control.wal_block_size,
@@ -143,7 +140,7 @@ struct Limit {
 std::vector<Limit> limits(const ControlData& control, const std::vector<TimelineEnd>& history) {
   std::vector<Limit> out;
   for (const auto& line : history) {
-    if (line.timeline < std::max(control.timeline, control.min_recovery_timeline)) continue;
+    if (line.timeline < control.reached_timeline()) continue;
     auto& limit = out.emplace_back();
     limit.control = control;
     limit.control.timeline = limit.control.min_recovery_timeline = line.timeline;
@@ -154,15 +151,13 @@ std::vector<Limit> limits(const ControlData& control, const std::vector<Timeline
 
 // Replaces the bytes from `begin` on by zeros.
 Result<void> clear_rest(const std::string& path, std::uint64_t begin, std::uint64_t size) {
-  const int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return file_error("open", path);
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CLOEXEC));
+  if (!file) return file_error("open", path);
   const auto from = static_cast<off_t>(begin);
-  bool done = ::ftruncate(fd, from) == 0;
-  if (done) errno = ::posix_fallocate(fd, from, static_cast<off_t>(size - begin));
-  done = done && errno == 0 && ::fsync(fd) == 0;
-  const auto error = file_error("clear the end of", path);
-  ::close(fd);
-  if (!done) return error;
+  bool done = ::ftruncate(file.get(), from) == 0;
+  if (done) errno = ::posix_fallocate(file.get(), from, static_cast<off_t>(size - begin));
+  done = done && errno == 0 && ::fsync(file.get()) == 0;
+  if (!done) return file_error("clear the end of", path);
   return {};
 }
 
@@ -171,20 +166,19 @@ Result<void> copy_missing_pages(const Segment& parent,
                                 const Segment& own,
                                 std::uint64_t first,
                                 std::uint64_t shared) {
-  const int fd = ::open(own.path.c_str(), O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return file_error("open", own.path);
+  const FileDescriptor file(::open(own.path.c_str(), O_WRONLY | O_CLOEXEC));
+  if (!file) return file_error("open", own.path);
   bool done = true;
   for (auto page = first; done && page * own.page_size < shared; ++page) {
     if (own.has_page(page)) continue;
     const auto offset = page * own.page_size;
     const auto bytes = parent.read(page, std::min(own.page_size, shared - offset));
-    done = !bytes.empty() && ::pwrite(fd, bytes.data(), bytes.size(), static_cast<off_t>(offset)) ==
-                                 static_cast<ssize_t>(bytes.size());
+    done = !bytes.empty() &&
+           ::pwrite(file.get(), bytes.data(), bytes.size(), static_cast<off_t>(offset)) ==
+               static_cast<ssize_t>(bytes.size());
   }
-  done = done && ::fsync(fd) == 0;
-  const auto error = file_error("complete", own.path);
-  ::close(fd);
-  if (!done) return error;
+  done = done && ::fsync(file.get()) == 0;
+  if (!done) return file_error("complete", own.path);
   return {};
 }
 
@@ -361,10 +355,8 @@ std::function<Result<void>()> first_segment_repair(const std::string& data_dir,
                                                    bool may_have_gaps) {
   const std::uint64_t size = control.wal_segment_size;
   const std::uint64_t page_size = control.wal_block_size;
-  const auto text = read_file(fmt::format("{}/pg_wal/{:08X}.history", data_dir, to_int(timeline)));
-  if (text.has_error() || size == 0 || page_size == 0) return {};
-  const auto history = parse_timeline_history(*text);
-  if (history.empty()) return {};
+  const auto history = read_history(data_dir, timeline);
+  if (history.empty() || size == 0 || page_size == 0) return {};
   const Lsn began = history.back().end;
   const std::uint64_t shared = to_int(began) % size;  // the bytes that both files have in common
   if (shared == 0) return {};

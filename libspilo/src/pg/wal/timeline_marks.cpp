@@ -4,15 +4,16 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
 #include <csignal>
 #include <set>
 #include <tuple>
 
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "datadir/data_directory.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "wal/log_end.hpp"
+#include "wal/wal_files.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -33,13 +34,8 @@ std::vector<WalFile> list_wal(const std::string& directory) {
   for (const auto& name : names_in(directory)) {
     const bool history = name.size() == 16 && name.ends_with(".history");
     if (!history && name.size() != 24) continue;
-    WalFile file;
-    file.history = history;
-    const auto* end = name.data() + 8;
-    const auto number = std::from_chars(name.data(), end, file.timeline, 16);
-    if (number.ec != std::errc{} || number.ptr != end) continue;
-    file.path = directory + "/" + name;
-    out.push_back(std::move(file));
+    if (const auto timeline = exact_number<std::uint32_t>(name.substr(0, 8), 16))
+      out.push_back({directory + "/" + name, *timeline, history});
   }
   return out;
 }
@@ -64,7 +60,7 @@ bool says_nothing(const WalFile& file) {
 }
 
 Result<void> check_number(const ControlData& control, TimelineId first_free) {
-  const auto line = std::max(control.timeline, control.min_recovery_timeline);
+  const auto line = control.reached_timeline();
   if (line >= first_free) return {};
   return Error(
       errc::command_failed,
@@ -104,7 +100,7 @@ Result<std::vector<NewFile>> TimelineMarks::marks_below(TimelineId first_free) c
   const auto directory = places_.data_dir() + "/pg_wal";
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) return control.error();
-  auto own = to_int(std::max(control->timeline, control->min_recovery_timeline));
+  auto own = to_int(control->reached_timeline());
   if (const auto told = timelines_.told_by(postmaster_.pid())) {
     own = std::max(own, to_int(*told));
   } else {
@@ -194,7 +190,7 @@ Async<void> TimelineMarks::complete_newest(TimePoint deadline, bool may_have_gap
 TimelineId TimelineMarks::above_standby() const {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error() || !control->was_in_recovery()) return TimelineId{};
-  const auto own = std::max(control->timeline, control->min_recovery_timeline);
+  const auto own = control->reached_timeline();
   const auto told = timelines_.told_by(postmaster_.pid()).value_or(own);
   return TimelineId{to_int(std::max(own, told)) + 1};
 }
@@ -242,8 +238,7 @@ Async<void> TimelineMarks::end_unseen_promotion() {
   const auto control = read_control_file(places_.data_dir());
   if (runs && control.has_error()) co_return Result<void>{};  // the next observation tries again
   if (control.has_value()) {
-    std::uint32_t first_free = 0;
-    std::from_chars(text->data(), text->data() + text->size(), first_free);
+    const auto first_free = first_number<std::uint32_t>(*text);
     const auto numbered = check_number(*control, TimelineId{first_free});
     const bool promoted = runs ? control->state == "in production" : !control->was_in_recovery();
     // A server that is down and was not promoted starts as a standby again.
@@ -266,7 +261,7 @@ Async<void> TimelineMarks::end_unseen_promotion() {
 
 void TimelineMarks::keep_history(TimelineId line) {
   if (line <= TimelineId{1}) return;
-  const auto path = fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(line));
+  const auto path = history_path(places_.data_dir(), line);
   const auto text = read_file(path);
   if (text.has_value()) history_ = NewFile{path, *text, 0600};
   if (text.has_value() || !text.error().is(errc::not_found) || history_.path != path) return;

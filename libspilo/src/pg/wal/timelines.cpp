@@ -4,10 +4,10 @@
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <charconv>
 #include <chrono>
 
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "model/codec.hpp"
 #include "pg/rejoin/rejoin.hpp"
 #include "wal/wal_files.hpp"
@@ -29,9 +29,7 @@ std::string written_at(const std::string& path) {
 bool has_nothing_after(const std::string& data_dir, TimelineId line) {
   const auto names = names_in(data_dir + "/pg_wal");
   return !names.empty() && std::ranges::none_of(names, [line](const std::string& name) {
-    std::uint32_t number = 0;
-    if (name.size() >= 16) std::from_chars(name.data(), name.data() + 8, number, 16);
-    return number > to_int(line);
+    return name.size() >= 16 && first_number<std::uint32_t>(name.substr(0, 8), 16) > to_int(line);
   });
 }
 
@@ -61,15 +59,9 @@ Async<void> Timelines::find(NodeView* view, TimePoint deadline) {
   // Connect for logical replication, which needs a database. For physical replication pg_hba.conf
   // would need a separate line.
   params.set("replication", "database");
-  auto opened = co_await Connection::open(clock_, params, deadline);
-  if (opened.has_error()) co_return opened.error().in("IDENTIFY_SYSTEM");
-  const auto connection = std::move(*opened);
-  const auto answer = co_await connection->query("IDENTIFY_SYSTEM", deadline);
+  const auto answer = co_await query_once(clock_, params, "IDENTIFY_SYSTEM", deadline);
   if (answer.has_error()) co_return answer.error().in("IDENTIFY_SYSTEM");
-  std::uint32_t number = 0;
-  const auto text = answer->text(0, 1);
-  std::from_chars(text.data(), text.data() + text.size(), number);
-  const TimelineId line{number};
+  const TimelineId line{first_number<std::uint32_t>(answer->text(0, 1))};
   view->timeline = std::max(view->timeline, line);
   note(*view);
   co_return Result<void>{};
@@ -99,7 +91,7 @@ const std::vector<HistoryLine>& Timelines::history(TimelineId line) {
   history_for_ = postmaster_.pid();
   history_lines_.clear();
   if (to_int(line) > 1) {
-    const auto path = fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(line));
+    const auto path = history_path(places_.data_dir(), line);
     const auto text = read_file(path);
     if (text.has_value()) history_lines_ = parse_history_lines(*text);
     if (history_lines_.empty()) return history_lines_;  // missing or unusable: read again next time
