@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cmath>
+#include <utility>
 
 #include "cli/yaml_text.hpp"
 #include "core/code_point.hpp"
@@ -11,57 +11,41 @@
 namespace spilo::cli {
 namespace {
 
-std::vector<std::string_view> cell_lines(std::string_view text) {
-  std::vector<std::string_view> lines;
-  std::size_t from = 0;
-  for (std::size_t at = text.find('\n'); at != text.npos; at = text.find('\n', from)) {
-    lines.push_back(text.substr(from, at - from));
-    from = at + 1;
-  }
-  lines.push_back(text.substr(from));
-  return lines;
+// Removes the first line of `text`, and returns it.
+std::string_view take_cell_line(std::string_view& text) {
+  const auto line = text.substr(0, text.find('\n'));
+  text.remove_prefix(std::min(text.size(), line.size() + 1));
+  return line;
 }
 
-std::string cell_text(const json::Value& cell) {
-  if (cell.is_null()) return {};
-  if (cell.is_array() || cell.is_object()) return json::dump(cell, json::Style::spaced);
-  return cell.scalar_text();
+// The result is a view of `cell` or of `buffer`.
+std::string_view cell_text(const json::Value& cell, std::string& buffer) {
+  if (const auto* text = cell.as_string()) return *text;
+  buffer = cell.is_null() ? std::string() : cell.scalar_text();
+  return buffer;
 }
 
-std::string padded(std::string_view text, std::size_t width, bool right) {
-  const std::size_t used = display_width(text);
-  const std::string fill(width > used ? width - used : 0, ' ');
-  return right ? fill + std::string(text) : std::string(text) + fill;
-}
-
-struct Box {
-  std::vector<bool> right;
-  std::vector<std::size_t> widths;
-
-  std::string rule() const {
-    std::string out = "+";
-    for (const auto width : widths) out += std::string(width + 2, '-') + "+";
-    return out + "\n";
-  }
-  std::string line(const std::vector<std::string>& cells) const {
-    std::vector<std::vector<std::string_view>> split;
-    std::size_t height = 1;
-    for (const auto& cell : cells) {
-      split.push_back(cell_lines(cell));
-      height = std::max(height, split.back().size());
-    }
-    std::string out;
-    for (std::size_t row = 0; row < height; ++row) {
-      out += "|";
-      for (std::size_t i = 0; i < split.size(); ++i) {
-        const auto text = row < split[i].size() ? split[i][row] : std::string_view();
-        out += " " + padded(text, widths[i], right[i]) + " |";
-      }
-      out += "\n";
-    }
-    return out;
-  }
+struct BoxColumn {
+  std::size_t index = 0;  // in a row of the table
+  bool right = false;
+  std::size_t width = 0;
+  std::string_view rest;  // the lines of the present cell that are not drawn yet
+  std::string buffer;
 };
+
+void draw_cells(std::string& out, std::vector<BoxColumn>& columns) {
+  for (bool more = true; std::exchange(more, false);) {
+    for (auto& column : columns) {
+      const auto size = column.rest.size();
+      const auto line = take_cell_line(column.rest);
+      more = more || line.size() < size;
+      const auto fill = column.width - display_width(line);
+      out.append("| ").append(column.right ? fill : 0, ' ');
+      out.append(line).append(column.right ? 1 : fill + 1, ' ');
+    }
+    out += "|\n";
+  }
+}
 
 // Writes the title over the top border of the table, between the two corners.
 std::string with_title(std::string rule, std::string_view title) {
@@ -91,16 +75,46 @@ json::Value as_objects(const Table& table) {
 
 std::string render_tsv(const Table& table) {
   std::string out;
-  const auto add = [&](std::string text, bool last) {
-    // Replace line feeds and tabs with spaces, because they would end the row or the column.
-    std::replace(text.begin(), text.end(), '\n', ' ');
-    std::replace(text.begin(), text.end(), '\t', ' ');
-    out += text + (last ? "\n" : table.delimiter);
-  };
+  std::string buffer;
   for (std::size_t i = 0; table.headings && i < table.columns.size(); ++i)
-    add(table.columns[i].name, i + 1 == table.columns.size());
+    append_tsv(out, table, i, table.columns[i].name);
   for (const auto& row : table.rows)
-    for (std::size_t i = 0; i < row.size(); ++i) add(cell_text(row[i]), i + 1 == row.size());
+    for (std::size_t i = 0; i < row.size(); ++i)
+      append_tsv(out, table, i, cell_text(row[i], buffer));
+  return out;
+}
+
+// If any cell has more than one line, there is a border between all rows.
+std::string render_box(const Table& table) {
+  std::vector<BoxColumn> columns;
+  for (std::size_t i = 0; i < table.columns.size(); ++i) {
+    const auto& column = table.columns[i];
+    const std::string_view heading = column.heading.empty() ? column.name : column.heading;
+    if (!column.machine_only) columns.push_back({i, column.right, display_width(heading), heading});
+  }
+
+  bool tall = false;
+  for (const auto& row : table.rows)
+    for (auto& column : columns) {
+      auto text = cell_text(row[column.index], column.buffer);
+      tall = tall || text.find('\n') != text.npos;
+      while (!text.empty())
+        column.width = std::max(column.width, display_width(take_cell_line(text)));
+    }
+  std::string rule = "+";
+  for (const auto& column : columns) rule.append(column.width + 2, '-').append("+");
+  rule += "\n";
+
+  auto out = with_title(rule, table.title);
+  out.reserve(rule.size() * (table.rows.size() + 4));
+  draw_cells(out, columns);
+  out += rule;
+  for (const auto& row : table.rows) {
+    for (auto& column : columns) column.rest = cell_text(row[column.index], column.buffer);
+    draw_cells(out, columns);
+    if (tall && &row != &table.rows.back()) out += rule;
+  }
+  out += rule;
   return out;
 }
 
@@ -117,6 +131,8 @@ std::optional<Format> parse_format(std::string_view name) noexcept {
 
 std::size_t display_width(std::string_view text) noexcept {
   std::size_t width = 0;
+  while (width < text.size() && static_cast<unsigned char>(text[width]) < 0x80) ++width;
+  text.remove_prefix(width);
   while (!text.empty()) {
     const auto code = take_code_point(text);
     const bool combining = (code >= 0x300 && code <= 0x36f) || code == 0x200d || code == 0xfe0f;
@@ -150,36 +166,14 @@ std::string title_case(std::string_view snake) {
   return out;
 }
 
-std::string render_box(const Table& table) {
-  std::vector<std::size_t> shown;
-  for (std::size_t i = 0; i < table.columns.size(); ++i)
-    if (!table.columns[i].machine_only) shown.push_back(i);
-
-  Box box;
-  std::vector<std::string> headings;
-  for (const auto i : shown) {
-    const auto& column = table.columns[i];
-    headings.push_back(column.heading.empty() ? column.name : column.heading);
-    box.right.push_back(column.right);
-    box.widths.push_back(display_width(headings.back()));
-  }
-  std::vector<std::vector<std::string>> rows;
-  bool tall = false;
-  for (const auto& row : table.rows) {
-    auto& cells = rows.emplace_back();
-    for (std::size_t at = 0; at < shown.size(); ++at) {
-      cells.push_back(cell_text(row[shown[at]]));
-      for (const auto line : cell_lines(cells.back()))
-        box.widths[at] = std::max(box.widths[at], display_width(line));
-      tall = tall || cells.back().find('\n') != std::string::npos;
-    }
-  }
-  std::string out = with_title(box.rule(), table.title) + box.line(headings) + box.rule();
-  for (std::size_t i = 0; i < rows.size(); ++i) {
-    out += box.line(rows[i]);
-    if (tall && i + 1 < rows.size()) out += box.rule();
-  }
-  return out + box.rule();
+void append_tsv(std::string& out, const Table& table, std::size_t column, std::string_view text) {
+  const auto from = out.size();
+  out += text;
+  // A line feed or a tab would end the row or the column.
+  for (const char end : {'\n', '\t'})
+    for (auto at = out.find(end, from); at != out.npos; at = out.find(end, at)) out[at] = ' ';
+  out += column + 1 == table.columns.size() ? std::string_view("\n")
+                                            : std::string_view(table.delimiter);
 }
 
 std::string render(const Table& table, Format format) {

@@ -37,9 +37,8 @@ struct Table {
 // The result ends with a line feed. YAML ends with an additional empty line, as in Patroni.
 std::string render(const Table& table, Format format);
 
-// Draws a table with borders. If any cell has more than one line, there is a border between all
-// rows.
-std::string render_box(const Table& table);
+// Appends one cell in the format tsv, with the delimiter or the line feed that follows it.
+void append_tsv(std::string& out, const Table& table, std::size_t column, std::string_view text);
 
 // Returns the number of columns that `text` takes on a terminal. Wide characters count as two,
 // combining characters as none.

@@ -3,7 +3,7 @@
 
 #include <algorithm>
 #include <array>
-#include <optional>
+#include <utility>
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
@@ -41,50 +41,68 @@ pg::ConnectParams params_of(const Member& member,
   return out;
 }
 
+constexpr std::uint32_t boolean_oid = 16;
+
 // For the formats json and yaml: numbers, booleans and JSON values keep their type, and all other
 // values become text.
-json::Value structured(const std::optional<std::string>& text, std::uint32_t type) {
+json::Value structured(const pg::Rows& rows, std::size_t row, std::size_t column) {
   constexpr std::array<std::uint32_t, 8> as_json = {20, 21, 23, 26, 114, 700, 701, 3802};
-  if (!text) return {};
-  if (type == 16) return *text == "t";
-  if (std::find(as_json.begin(), as_json.end(), type) == as_json.end()) return *text;
-  auto value = json::parse(*text);
-  return value.has_value() ? std::move(*value) : json::Value(*text);  // NaN is not valid JSON
+  const auto type = rows.column_type(column);
+  const auto text = rows.text(row, column);
+  if (rows.is_null(row, column)) return {};
+  if (type == boolean_oid) return text == "t";
+  if (std::find(as_json.begin(), as_json.end(), type) == as_json.end()) return text;
+  auto value = json::parse(text);
+  return value.has_value() ? std::move(*value) : json::Value(text);  // NaN is not valid JSON
 }
 
 // For all formats except json and yaml. Booleans are written as in patronictl, and with --compat
 // also NULL. All other values are the server's text.
-json::Value shown(const std::optional<std::string>& text, std::uint32_t type, bool compat) {
-  if (!text) return compat ? "None" : "";
-  return type == 16 ? json::Value(*text == "t" ? "True" : "False") : json::Value(*text);
-}
-
-Table table_of(const pg::Rows& rows, Format format, bool compat) {
-  const bool for_programs = format == Format::json || format == Format::yaml;
-  Table table;
-  for (const auto& column : rows.columns()) table.columns.push_back({column.name});
-  table.rows.reserve(rows.all().size());
-  for (const auto& row : rows.all()) {
-    auto& cells = table.rows.emplace_back();
-    cells.reserve(row.size());
-    for (std::size_t i = 0; i < row.size(); ++i) {
-      const auto type = rows.columns()[i].type;
-      cells.push_back(for_programs ? structured(row[i], type) : shown(row[i], type, compat));
-    }
-  }
-  return table;
-}
-
-Table failure_of(const App& app, const std::string& message) {
-  Table table;
-  table.columns = {{"timestamp"}, {"message"}};
-  table.headings = false;
-  table.rows.push_back({json::Value(app.stamp()), json::Value(message)});
-  return table;
+std::string_view shown(const pg::Rows& rows, std::size_t row, std::size_t column, bool compat) {
+  if (rows.is_null(row, column)) return compat ? "None" : "";
+  if (rows.column_type(column) == boolean_oid) return rows.is_true(row, column) ? "True" : "False";
+  return rows.text(row, column);
 }
 
 Format format_of(const VerbOptions& options) {
   return options.format_given ? options.format : Format::tsv;
+}
+
+// The format tsv needs no copy of the rows, so it is printed in pieces.
+void print_rows(App& app, const pg::Rows& rows, const VerbOptions& options) {
+  constexpr std::size_t piece = 32768;
+  const auto format = format_of(options);
+  const bool for_programs = format == Format::json || format == Format::yaml;
+  const bool compat = app.options().compat;
+  Table table;
+  table.delimiter = options.delimiter;
+  for (std::size_t i = 0; i < rows.columns(); ++i) table.columns.push_back({rows.column_name(i)});
+
+  for (std::size_t row = 0; format != Format::tsv && row < rows.size(); ++row) {
+    auto& cells = table.rows.emplace_back();
+    cells.reserve(table.columns.size());
+    for (std::size_t i = 0; i < table.columns.size(); ++i)
+      cells.push_back(for_programs ? structured(rows, row, i)
+                                   : json::Value(shown(rows, row, i, compat)));
+  }
+  auto out = render(table, format);
+  for (std::size_t row = 0; format == Format::tsv && row < rows.size(); ++row) {
+    for (std::size_t i = 0; i < table.columns.size(); ++i)
+      append_tsv(out, table, i, shown(rows, row, i, compat));
+    if (out.size() < piece) continue;
+    app.print(out);
+    out.clear();
+  }
+  app.print(out);
+}
+
+void print_failure(App& app, const std::string& message, const VerbOptions& options) {
+  Table table;
+  table.columns = {{"timestamp"}, {"message"}};
+  table.headings = false;
+  table.delimiter = options.delimiter;
+  table.rows.push_back({json::Value(app.stamp()), json::Value(message)});
+  app.print(render(table, format_of(options)));
 }
 
 // Replaces the advice in the error of a refused login. The original advice is for spilod, whose
@@ -102,19 +120,12 @@ constexpr const char* interrupted =
     "\nInterrupted: the statement was sent and may still take effect. Check this before you run it "
     "again.\n";
 
-// Runs the statement on the first suitable member that accepts a connection. `notice` is created
-// just before the statement is sent. From then on Ctrl-C prints that the statement may still be
-// done.
-struct Asked {
-  Table table;
-  Exit code = Exit::done;
-};
-Asked ask(App& app,
-          Cluster& cluster,
-          const VerbOptions& options,
-          const std::string& sql,
-          const std::string& password,
-          std::optional<InterruptNotice>& notice) {
+// Runs the statement on the first suitable member that accepts a connection, and prints the answer.
+Exit ask(App& app,
+         Cluster& cluster,
+         const VerbOptions& options,
+         const std::string& sql,
+         const std::string& password) {
   const Picture picture = cluster.load();
   if (!app.options().compat) require_members(cluster, picture.view);  // the name may be wrong
   std::string reasons;
@@ -125,28 +136,25 @@ Asked ask(App& app,
       reasons += fmt::format("{}{}", reasons.empty() ? ": " : "; ", cause_of(opened.error()));
       continue;
     }
-    const auto connection = std::move(*opened);
-    notice.emplace(interrupted, app.options().compat);
+    auto connection = std::move(*opened);
+    const InterruptNotice notice(interrupted, app.options().compat);
     const auto rows = app.wait(connection->query(sql, app.in(24h)));
-    if (rows.has_value())
-      return {table_of(*rows, format_of(options), app.options().compat), Exit::done};
     const auto state = connection->sqlstate();
+    connection.reset();  // a slow reader of the output must not keep a transaction open
+    if (rows.has_value()) {
+      print_rows(app, *rows, options);
+      return Exit::done;
+    }
     if (!app.options().compat) app.note(rows.error().detail());
-    const bool certain = !state.empty() || is_certain(rows.error());
-    return {
-        failure_of(app,
-                   state.empty() ? rows.error().text() : fmt::format("ERROR, SQLSTATE: {}", state)),
-        certain ? Exit::error : Exit::unknown};
+    print_failure(app, state.empty() ? rows.error().text() : "ERROR, SQLSTATE: " + state, options);
+    return !state.empty() || is_certain(rows.error()) ? Exit::error : Exit::unknown;
   }
   const auto wanted = !options.member.empty() ? "member " + options.member
                       : options.role.empty()  ? std::string("role leader")
                                               : "role " + options.role;
-  if (app.options().compat && !reasons.empty()) app.note(reasons.substr(2));
-  return {failure_of(app,
-                     fmt::format("No connection to {} is available{}",
-                                 wanted,
-                                 app.options().compat ? std::string() : reasons)),
-          Exit::error};
+  if (app.options().compat && !reasons.empty()) app.note(std::exchange(reasons, {}).substr(2));
+  print_failure(app, fmt::format("No connection to {} is available{}", wanted, reasons), options);
+  return Exit::error;
 }
 
 }  // namespace
@@ -156,12 +164,8 @@ Exit query(App& app, const VerbOptions& options) {
   const auto password = options.ask_password ? app.ask_secret("Password") : std::string();
   Cluster cluster(app, load_settings(app), cluster_word(options));
   for (;;) {
-    std::optional<InterruptNotice> notice;  // exists until the answer is printed
-    auto asked = ask(app, cluster, options, sql, password, notice);
-    asked.table.delimiter = options.delimiter;
-    app.print(render(asked.table, format_of(options)));
-    if (!options.watch) return asked.code == Exit::done ? Exit::done : app.refused(asked.code);
-    notice.reset();
+    const auto code = ask(app, cluster, options, sql, password);
+    if (!options.watch) return code == Exit::done ? Exit::done : app.refused(code);
     app.run_until([] { return false; },
                   app.in(from_seconds(options.watch_s > 0 ? options.watch_s : 2)));
   }

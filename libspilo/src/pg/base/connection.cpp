@@ -215,9 +215,26 @@ Async<ConnectParams> with_addresses(Clock& clock, ConnectParams params, TimePoin
 
 }  // namespace
 
+std::size_t Rows::size() const noexcept {
+  return static_cast<std::size_t>(PQntuples(result_.get()));
+}
+std::size_t Rows::columns() const noexcept {
+  return static_cast<std::size_t>(PQnfields(result_.get()));
+}
+std::string Rows::column_name(std::size_t column) const {
+  return PQfname(result_.get(), static_cast<int>(column));
+}
+std::uint32_t Rows::column_type(std::size_t column) const noexcept {
+  return PQftype(result_.get(), static_cast<int>(column));
+}
+bool Rows::is_null(std::size_t row, std::size_t column) const noexcept {
+  return PQgetisnull(result_.get(), static_cast<int>(row), static_cast<int>(column)) != 0;
+}
 std::string_view Rows::text(std::size_t row, std::size_t column) const noexcept {
-  if (row >= rows_.size() || column >= rows_[row].size() || !rows_[row][column]) return {};
-  return *rows_[row][column];
+  if (row >= size() || column >= columns()) return {};
+  const auto length = PQgetlength(result_.get(), static_cast<int>(row), static_cast<int>(column));
+  return {PQgetvalue(result_.get(), static_cast<int>(row), static_cast<int>(column)),
+          static_cast<std::size_t>(length)};
 }
 
 ConnectParams& ConnectParams::set(std::string keyword, std::string value) & {
@@ -312,7 +329,7 @@ struct Connection::Impl {
         auto received = co_await receive(deadline);
         if (received.has_error()) co_return received;
       }
-      const ResultPtr result(PQgetResult(pg.get()));
+      ResultPtr result(PQgetResult(pg.get()));
       if (!result) break;
       const auto status = PQresultStatus(result.get());
       if (status == PGRES_COPY_BOTH && !std::exchange(streams, true)) {
@@ -325,7 +342,7 @@ struct Connection::Impl {
       if (status == PGRES_COPY_OUT || status == PGRES_COPY_IN || status == PGRES_COPY_BOTH)
         co_return co_await lost("COPY from or to the client is not possible here", false);
       if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK || status == PGRES_EMPTY_QUERY) {
-        if (PQnfields(result.get()) > 0) rows = read_rows(result.get());
+        if (PQnfields(result.get()) > 0) rows = Rows(std::move(result));
       } else if (failure.empty()) {
         const char* code = PQresultErrorField(result.get(), PG_DIAG_SQLSTATE);
         if (code != nullptr) sqlstate = code;
@@ -343,23 +360,6 @@ struct Connection::Impl {
     if (!failure.empty())
       co_return Error(errc::command_failed, fmt::format("PostgreSQL at {}: {}", where, failure));
     co_return std::move(rows);
-  }
-
-  static Rows read_rows(const PGresult* result) {
-    std::vector<Rows::Column> columns;
-    for (int column = 0; column < PQnfields(result); ++column)
-      columns.push_back({PQfname(result, column), PQftype(result, column)});
-    std::vector<Rows::Row> rows;
-    for (int row = 0; row < PQntuples(result); ++row) {
-      auto& values = rows.emplace_back();
-      for (int column = 0; column < PQnfields(result); ++column) {
-        auto& value = values.emplace_back();
-        if (PQgetisnull(result, row, column) == 0)
-          value.emplace(PQgetvalue(result, row, column),
-                        static_cast<std::size_t>(PQgetlength(result, row, column)));
-      }
-    }
-    return Rows(std::move(columns), std::move(rows));
   }
 };
 

@@ -14,23 +14,23 @@
 #include "spilo/ports/async.hpp"
 #include "spilo/ports/clock.hpp"
 
+struct pg_result;  // libpq's PGresult
+
 namespace spilo::pg {
 
-// The answer to an SQL statement. Values are text, and std::nullopt stands for NULL. If the SQL
-// text had several statements, this is the answer to the last statement that returned columns.
+// The answer to an SQL statement. Values are text. If the SQL text had several statements, this is
+// the answer to the last statement that returned columns.
 class Rows {
  public:
-  using Row = std::vector<std::optional<std::string>>;
-  struct Column {
-    std::string name;
-    std::uint32_t type = 0;  // the type's oid in pg_type: 23 is integer
-  };
   Rows() = default;
-  Rows(std::vector<Column> columns, std::vector<Row> rows)
-      : columns_(std::move(columns)), rows_(std::move(rows)) {}
-  const std::vector<Column>& columns() const noexcept { return columns_; }
-  const std::vector<Row>& all() const noexcept { return rows_; }
-  bool empty() const noexcept { return rows_.empty(); }
+  explicit Rows(std::shared_ptr<const pg_result> result) : result_(std::move(result)) {}
+  std::size_t size() const noexcept;
+  bool empty() const noexcept { return size() == 0; }
+  std::size_t columns() const noexcept;
+  // These three need a row and a column that exist. A type is its oid in pg_type: 23 is integer.
+  std::string column_name(std::size_t column) const;
+  std::uint32_t column_type(std::size_t column) const noexcept;
+  bool is_null(std::size_t row, std::size_t column) const noexcept;
   // Returns one value. Empty for NULL, and also if there is no such row or column.
   std::string_view text(std::size_t row, std::size_t column) const noexcept;
   bool is_true(std::size_t row, std::size_t column) const noexcept {
@@ -38,8 +38,7 @@ class Rows {
   }
 
  private:
-  std::vector<Column> columns_;
-  std::vector<Row> rows_;
+  std::shared_ptr<const pg_result> result_;  // libpq counts no rows and no columns in a null result
 };
 
 // Keywords and values for PQconnectStartParams(), in the order in which they were set. Passwords

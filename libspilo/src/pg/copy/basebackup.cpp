@@ -119,7 +119,7 @@ Async<std::vector<Assignment>> Copier::tablespace_places(ha::Upstream upstream) 
       clock_.now() + 5s);
   if (rows.has_error()) co_return out;
   const auto wanted = std::exchange(out, std::vector<Assignment>());
-  for (std::size_t row = 0; row < rows->all().size(); ++row) {
+  for (std::size_t row = 0; row < rows->size(); ++row) {
     const std::string location(rows->text(row, 0));
     const auto given = std::ranges::find(wanted, location, &Assignment::first);
     auto place = copy_.free_place(given != wanted.end() ? given->second : location);

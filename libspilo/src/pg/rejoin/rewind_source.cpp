@@ -50,7 +50,7 @@ boost::asio::awaitable<bool> has_complete_standby(Clock& clock,
   for (int round = 0; round < 10; ++round) {
     const auto rows = co_await (*opened)->query(question, deadline);
     if (rows.has_error()) break;
-    for (std::size_t row = 0; row < rows->all().size(); ++row)
+    for (std::size_t row = 0; row < rows->size(); ++row)
       if (members.contains(NodeName(std::string(rows->text(row, 0))))) co_return true;
     if (!co_await sleep_until(clock, clock.now() + 20ms)) break;
   }

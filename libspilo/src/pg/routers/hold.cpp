@@ -89,8 +89,8 @@ std::string listed(const Rows& rows, std::string_view what, std::string_view if_
   if (rows.empty()) return "";
   const int count = count_in(rows, 1);
   auto out = fmt::format("{} {}{}", count, what, count == 1 ? "" : "s");
-  if (std::cmp_greater(count, rows.all().size())) out += if_more;
-  for (std::size_t row = 0; row < rows.all().size(); ++row)
+  if (std::cmp_greater(count, rows.size())) out += if_more;
+  for (std::size_t row = 0; row < rows.size(); ++row)
     out += fmt::format("{} {}", row == 0 ? ':' : ',', rows.text(row, 0));
   return out;
 }
@@ -125,7 +125,7 @@ Async<SessionSurvey> run_survey(Clock& clock,
   if (stuck.has_error()) co_return stuck.error();
   SessionSurvey out;
   out.complete = answered.has_value();
-  for (std::size_t row = 0; row < stuck->all().size(); ++row)
+  for (std::size_t row = 0; row < stuck->size(); ++row)
     out.unmovable.emplace_back(stuck->text(row, 0));
   co_return out;
 }

@@ -57,7 +57,7 @@ Async<bool> BlockedReplay::end_blocking_sessions(Connection* connection, TimePoi
   if (ended->empty()) co_return false;
 
   const auto soon = std::min<TimePoint>(deadline, clock_.now() + 100ms);
-  for (std::size_t row = 0; row < ended->all().size(); ++row) {
+  for (std::size_t row = 0; row < ended->size(); ++row) {
     const std::string pid(ended->text(row, 0));
     if (ended_sessions_.insert(pid).second)
       log_.warning("the session of process {} held up the replay, and was ended", pid);

@@ -33,7 +33,7 @@ boost::asio::awaitable<void> await_replay_of_standbys(LocalSession& session,
     if (rows.has_error()) co_return;
 
     bool gains = false;
-    for (std::size_t row = 0; row < rows->all().size(); ++row) {
+    for (std::size_t row = 0; row < rows->size(); ++row) {
       const auto bytes = std::strtod(std::string(rows->text(row, 1)).c_str(), nullptr);
       auto& goal = goals[std::string(rows->text(row, 0))];
       if (goal.due == TimePoint{} || bytes <= goal.bytes) goal = {bytes * 0.95, clock.now() + 1s};

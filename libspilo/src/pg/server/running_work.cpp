@@ -60,7 +60,7 @@ Async<RunningWork> WorkCheck::running_work(TimePoint deadline) {
 
   std::vector<std::string_view> ddl;
   std::vector<std::string_view> all;
-  for (std::size_t row = 0; row < rows->all().size(); ++row) {
+  for (std::size_t row = 0; row < rows->size(); ++row) {
     all.push_back(rows->text(row, 0));
     if (rows->is_true(row, 1)) ddl.push_back(all.back());
   }

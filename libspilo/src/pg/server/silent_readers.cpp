@@ -77,7 +77,7 @@ Async<void> SilentReaders::prepare(Stop stop, TimePoint deadline) {
       "FROM pg_stat_replication r LEFT JOIN pg_replication_slots s ON s.active_pid = r.pid",
       deadline);
   if (rows.has_error()) co_return rows.error();
-  for (std::size_t row = 0; row < rows->all().size(); ++row) {
+  for (std::size_t row = 0; row < rows->size(); ++row) {
     Reader reader;
     const auto pid = rows->text(row, 0);
     std::from_chars(pid.data(), pid.data() + pid.size(), reader.walsender);

@@ -75,7 +75,7 @@ std::string_view without_secrets(std::string_view error, std::string_view file, 
 std::string complaints_of(const Result<Rows>& answer, std::string_view file, bool configured) {
   if (answer.has_error()) return answer.error().detail();
   std::string out;
-  for (std::size_t row = 0; row < answer->all().size(); ++row) {
+  for (std::size_t row = 0; row < answer->size(); ++row) {
     const int line = std::atoi(std::string(answer->text(row, 0)).c_str());
     out += fmt::format("{}{} {}: {}",
                        out.empty() ? "" : "; ",

@@ -93,7 +93,7 @@ void remove_slot(const std::string& place) {
 // `files` has a name and a content in each row. There can be thousands, so they are synced together.
 Result<void> write_mappings(const std::string& directory, const Rows& files) {
   if (files.empty()) return {};
-  for (std::size_t row = 0; row < files.all().size(); ++row) {
+  for (std::size_t row = 0; row < files.size(); ++row) {
     const auto path = fmt::format("{}/{}", directory, files.text(row, 0));
     const auto content = bytes_of(files.text(row, 1));
     const auto present = read_file(path);

@@ -94,7 +94,7 @@ Async<void> Slots::sync(SlotPlan plan, TimePoint deadline) {
       deadline);
   if (rows.has_error()) co_return rows.error().in("slots");
   std::vector<Slot> present;
-  for (std::size_t row = 0; row < rows->all().size(); ++row) {
+  for (std::size_t row = 0; row < rows->size(); ++row) {
     Slot slot;
     slot.name = rows->text(row, 0);
     slot.active = rows->is_true(row, 1);

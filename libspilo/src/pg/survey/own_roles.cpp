@@ -39,7 +39,7 @@ Async<OwnRoles> ask_own_roles(LocalSession& session,
 
   OwnRoles out;
   out.routers = parse_integer(json::Value(rows->text(0, 3))).value_or(0);
-  for (std::size_t row = 0; row < rows->all().size(); ++row) {
+  for (std::size_t row = 0; row < rows->size(); ++row) {
     const std::string secret(rows->text(row, 1));
     out.state += fmt::format("{} {} {}\n", rows->text(row, 0), secret, rows->text(row, 2));
     for (const auto* account : {&options.router, &options.proxy})

@@ -65,7 +65,7 @@ Async<ServerRequirements> ask_server_requirements(Connection* connection, TimePo
   if (rows.has_error()) co_return rows.error();
 
   ServerRequirements out;
-  for (std::size_t row = 0; row < rows->all().size(); ++row) {
+  for (std::size_t row = 0; row < rows->size(); ++row) {
     const auto text = [&](std::size_t column) { return std::string(rows->text(row, column)); };
     const auto kind = text(0);
     if (kind == "search") out.search = {text(1), text(2), text(3), rows->is_true(row, 4)};
@@ -81,7 +81,7 @@ Async<DatabaseRequirements> ask_database_requirements(Connection* connection, Ti
   if (rows.has_error()) co_return rows.error();
 
   DatabaseRequirements out;
-  for (std::size_t row = 0; row < rows->all().size(); ++row) {
+  for (std::size_t row = 0; row < rows->size(); ++row) {
     const auto kind = rows->text(row, 0);
     if (kind == "path") out.library_path = rows->text(row, 1);
     if (kind == "library") out.libraries.emplace_back(rows->text(row, 1));

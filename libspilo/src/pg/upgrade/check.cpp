@@ -212,7 +212,7 @@ class Examination {
       const auto rows = co_await old_.ask(contents_of_database, database);
       count(rows);
       if (rows.has_error()) continue;
-      for (std::size_t row = 0; row < rows->all().size(); ++row) {
+      for (std::size_t row = 0; row < rows->size(); ++row) {
         const std::string value(rows->text(row, 1));
         const auto kind = rows->text(row, 0);
         if (kind == "bytes") catalog_bytes_ += std::strtoull(value.c_str(), nullptr, 10);
@@ -379,7 +379,7 @@ class Examination {
       count(used);
       if (used.has_error()) continue;
 
-      for (std::size_t row = 0; row < used->all().size(); ++row) {
+      for (std::size_t row = 0; row < used->size(); ++row) {
         const std::string name(used->text(row, 0));
         if (used->text(row, 1).empty()) continue;  // the locale C has no version
         const auto question = fmt::format(

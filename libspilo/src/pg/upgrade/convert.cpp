@@ -102,7 +102,7 @@ Async<void> renew_slots(const UpgradeWork& work, Sessions sessions) {
   const auto logical = co_await sessions.ask(
       "SELECT database, slot_name, plugin, to_json(s) FROM pg_replication_slots s");
   if (logical.has_error()) co_return logical.error();
-  for (std::size_t row = 0; row < logical->all().size(); ++row) {
+  for (std::size_t row = 0; row < logical->size(); ++row) {
     const auto slot = json::parse(logical->text(row, 3));
     if (slot.has_error()) co_return slot.error();
     const auto sql = fmt::format(

@@ -47,7 +47,7 @@ Async<std::vector<std::string>> Sessions::list(std::string sql, std::string data
   const auto rows = co_await ask(std::move(sql), std::move(database));
   if (rows.has_error()) co_return rows.error();
   std::vector<std::string> out;
-  for (std::size_t row = 0; row < rows->all().size(); ++row) out.emplace_back(rows->text(row, 0));
+  for (std::size_t row = 0; row < rows->size(); ++row) out.emplace_back(rows->text(row, 0));
   co_return out;
 }
 
