@@ -16,6 +16,7 @@ std::size_t hidden_character(std::string_view text) {
     return at < text.size() ? static_cast<unsigned char>(text[at]) : 0U;
   };
   if (byte(0) < 0x20 || byte(0) == 0x7f) return 1;
+  if (byte(0) < 0x80) return 0;
   if (byte(0) == 0xc2 && byte(1) < 0xa0) return 2;
   constexpr std::string_view others[] = {"\u2028", "\u2029", "\uFEFF", "\uFFFE", "\uFFFF"};
   return std::ranges::any_of(others, [&](auto each) { return text.starts_with(each); }) ? 3 : 0;

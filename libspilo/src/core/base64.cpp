@@ -36,8 +36,8 @@ std::optional<std::string> from_base64(std::string_view text) {
   }();
   if (text.size() % 4 != 0) return {};
   for (int padding = 0; padding < 2 && text.ends_with('='); ++padding) text.remove_suffix(1);
-  std::string out;
-  out.reserve(text.size() / 4 * 3 + 2);
+  std::string out(text.size() * 3 / 4, '\0');
+  char* next = out.data();
   unsigned bits = 0;
   int have = 0;
   for (const char c : text) {
@@ -47,7 +47,7 @@ std::optional<std::string> from_base64(std::string_view text) {
     have += 6;
     if (have < 8) continue;
     have -= 8;
-    out += static_cast<char>(bits >> have & 0xff);
+    *next++ = static_cast<char>(bits >> have & 0xff);
   }
   return out;
 }

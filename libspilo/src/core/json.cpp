@@ -243,7 +243,9 @@ Result<Value> parse(std::string_view text) {
   // the position of this byte, which is the number of bytes that the parser consumed.
   boost::json::parse_options options;
   options.max_depth = 32;
+  boost::json::monotonic_resource memory;  // saves an allocation for each text, list and object
   boost::json::stream_parser parser({}, options);
+  parser.reset(&memory);
   const auto consumed = parser.write_some(text.data(), text.size(), ec);
   if (!ec && consumed < text.size()) {
     if (text.find_first_not_of(" \t\r\n", consumed) != std::string_view::npos)
