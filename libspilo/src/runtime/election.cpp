@@ -33,6 +33,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
         options(std::move(o)),
         listener(std::move(l)),
         wake(executor),
+        renewal(executor),
         keeper(executor,
                store,
                clock,
@@ -71,6 +72,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
       at_risk_told = false;
       if (listener.renewed) listener.renewed(deadline());
     }
+    renewal.notify();
     wake.notify();
   }
 
@@ -162,6 +164,19 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
 
   Duration retry_after() const { return ha::times::store_retry(options.ttl); }
 
+  // Waits for a renewal of the lease, but at most for retry_after(). False: the campaign is to end.
+  awaitable<bool> await_renewal() {
+    co_await pause_until(clock, clock.now() + retry_after(), renewal);
+    const bool cancelled = co_await is_cancelled();
+    co_return !cancelled && !stopping;
+  }
+
+  // Our own key can be deleted with any session. A new key needs a lease that outlasts the commit.
+  bool has_lease_for(const dcs::Entry* entry) const {
+    return !lease.session.empty() &&
+           (entry != nullptr || clock.now() + third() < lease.valid_until);
+  }
+
   // The participant that has this key watches the lock. The key grants no right: each participant
   // takes a lock that it finds free.
   std::string next_key() const { return options.key + "-next"; }
@@ -175,6 +190,10 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
   awaitable<Duration> wait_for_turn(const dcs::Snapshot& snapshot) {
     if (!waits_in_line || is_next(snapshot)) co_return Duration{};
 
+    if (snapshot.find(next_key()) == nullptr && lease.session.empty()) {
+      const bool goes_on = co_await await_renewal();
+      if (!goes_on) co_return Duration(1ms);
+    }
     if (snapshot.find(next_key()) == nullptr && !lease.session.empty() &&
         clock.now() >= stand_back_until) {
       dcs::Transaction step_up;
@@ -208,11 +227,15 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     }
     tell_leader();
     if (entry != nullptr && holder != options.self) co_return co_await wait_for_turn(snapshot);
+    // The snapshot can become outdated during this wait, but each commit below has a condition.
+    if (!has_lease_for(entry)) {
+      const bool goes_on = co_await await_renewal();
+      if (!goes_on || !has_lease_for(entry)) co_return Duration(1ms);
+    }
     if (clock.now() < stand_back_until) co_return stand_back_until - clock.now();
     if (entry != nullptr) {
       // An earlier process with our name might have bound the key to its session. Wait until that
       // session ends, because other programs might still rely on the earlier grant.
-      if (lease.session.empty()) co_return 50ms;
       if (!entry->owner.empty() && entry->owner != lease.session) co_return Duration{};
       // The key is left over from an earlier grant. Each grant needs a higher token than the one
       // before, and only a new key gets a higher token. So delete the key and create it again.
@@ -225,7 +248,6 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     }
     if (options.willing && !options.willing()) co_return retry_after();
     const auto session = lease.session;
-    if (session.empty() || clock.now() + third() >= lease.valid_until) co_return 50ms;
     const auto until = clock.now() + third();
     dcs::Transaction take;
     take.require(options.key, dcs::Condition::absent());
@@ -253,6 +275,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
   Options options;
   Listener listener;
   Signal wake;
+  Signal renewal;  // wakes the campaign
   dcs::Lease lease;
   std::optional<dcs::Version> held;
   SessionId held_session;
@@ -281,6 +304,7 @@ Election::Election(boost::asio::any_io_executor executor,
 Election::~Election() {
   impl_->stopping = true;
   impl_->calls->abandon();
+  impl_->renewal.abandon();
   impl_->wake.abandon();
 }
 
