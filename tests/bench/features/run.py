@@ -3,6 +3,7 @@
 import argparse
 import random
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
@@ -11,13 +12,15 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from cluster import Cluster, Command
+from cluster import HERE, Cluster, Command
 from features import FEATURES, Feature, Trial
 from inputs import MARK, Input
 from interfaces import BASELINE, Interface, find_callers
 from table import Row, print_table
 
 OPTIONAL_PROGRAMS = ("etcdctl", "patronictl", "pgbackrest")
+# These features have their own script and table. Each script gets the binaries, these words and the seed.
+SCRIPTS = {"router": ["--seed"], "restore": []}
 
 
 def lacks_baseline(feature: Feature) -> str:
@@ -74,17 +77,24 @@ def measure(
                 yield from compare(feature, interfaces, size, rounds, order)
 
 
+def run_script(name: str, options: argparse.Namespace) -> bool:
+    print(f"\n{name}", flush=True)
+    command = [HERE.parent / f"{name}.sh", options.binaries, *SCRIPTS[name], str(options.seed)]
+    return subprocess.run(command, check=False).returncode == 0
+
+
 def parse_options() -> argparse.Namespace:
     names = [feature.name for feature in FEATURES]
+    all_names = [*names, *SCRIPTS]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binaries", type=lambda text: Path(text).absolute(), help="e.g. build/bin")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
-    parser.add_argument("--only", type=lambda text: text.split(","), help=",".join(names))
+    parser.add_argument("--only", type=lambda text: text.split(","), help=",".join(all_names))
     parser.add_argument("--rounds", type=int, help="default: 3 to 7, by the feature's cost")
     parser.add_argument("--smallest", action="store_true", help="one round of the smallest input")
     options = parser.parse_args()
-    options.only = options.only or names
-    if unknown := set(options.only) - set(names):
+    options.only = options.only or (names if options.smallest else all_names)
+    if unknown := set(options.only) - set(all_names):
         parser.error(f"unknown features: {', '.join(sorted(unknown))}")
     return options
 
@@ -105,9 +115,12 @@ def main() -> None:
             by_input[feature.input].append(feature)
         rows = [row for one in by_input.items() for row in measure(*one, callers, options)]
 
-    print_table(rows)
+    if rows:
+        print_table(rows)
     for what, reason in skipped.items():
         print(f"skipped {what}: {reason}")
+    if failed := [one for one in SCRIPTS if one in options.only and not run_script(one, options)]:
+        sys.exit(f"failed: {', '.join(failed)}")
 
 
 if __name__ == "__main__":
