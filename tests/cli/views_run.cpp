@@ -225,6 +225,22 @@ TEST_CASE("watch mode shows the change as soon as it is in the store") {
   CHECK(watcher.wait().code == 1);
 }
 
+TEST_CASE("watch mode with --node outlasts a failure of the node") {
+  CliWorld world;
+  std::atomic<int> reads = 0;
+  StubApi api([&](const StubApi::Request& request) -> std::pair<int, std::string> {
+    if (request.path != "/cluster") return {200, "{}"};
+    const int read = ++reads;
+    if (read == 2) return {503, "away"};
+    return {200, R"({"members": [{"name": "n1", "state": "read)" + std::to_string(read) + "\"}]}"};
+  });
+  auto watcher = world.start({"--node", api.url(), "list", "-W"});
+  CHECK(wait_until([&] { return has(watcher.output(), "| read3 "); }, std::chrono::seconds(120)));
+  CHECK(has(watcher.errors(), "answered 503"));
+  watcher.signal(SIGINT);
+  CHECK(watcher.wait().code == 1);
+}
+
 TEST_CASE("completion scripts are valid shell code and have the verbs") {
   CliWorld world;
   const auto bash = world.bare({"completion", "bash"});

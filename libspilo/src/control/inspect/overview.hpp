@@ -16,8 +16,8 @@ class Overview {
 
   // Throws Stop if neither the store nor the node answers.
   Picture load();
-  // The source of the last load().
-  Cluster& cluster() noexcept { return through_node_ ? *node_ : *store_; }
+  // The source of the last load(). One load() must have succeeded.
+  Cluster& cluster() noexcept { return through_node_ || !store_ ? *node_ : *store_; }
   // Lines that say why the last load() is not from the store, and whether writes go on. Empty if the
   // store has answered.
   const std::string& outage() const noexcept { return outage_; }
