@@ -18,13 +18,17 @@ bool ends_with_leader(std::string_view role) {
   return role.ends_with("leader");
 }
 
-bool lacks_leader(const json::Value& document) {
+const json::Array& listed_members(const json::Value& document) {
+  static const json::Array none;
   const auto* list = document.find("members");
-  const auto* members = list == nullptr ? nullptr : list->as_array();
-  return members != nullptr && !members->empty() &&
-         std::ranges::none_of(*members, [](const json::Value& member) {
-           return ends_with_leader(member.get_string("role"));
-         });
+  return list != nullptr && list->is_array() ? *list->as_array() : none;
+}
+
+bool lacks_leader(const json::Value& document) {
+  const auto& members = listed_members(document);
+  return !members.empty() && std::ranges::none_of(members, [](const json::Value& member) {
+    return ends_with_leader(member.get_string("role"));
+  });
 }
 
 json::Value lag_cell(const json::Value* lag) {
@@ -184,9 +188,9 @@ std::string backup_lines(const json::Value& member, WallTime now) {
 
 std::string verification_lines(const json::Value& document, WallTime now) {
   Verification all;
-  if (const auto* list = document.find("members"); list && list->as_array())
-    for (const auto& member : *list->as_array())
-      all.add(Verification::from(member.find_path(fmt::format("backup.{}", verification_key))));
+  for (const auto& member : listed_members(document))
+    if (const auto* backup = member.find("backup"))
+      all.add(Verification::from(backup->find(verification_key)));
   if ((!all.last && !all.failed) || now == WallTime{}) return {};
   const auto problem = all.open_problem();
   return fmt::format(
@@ -198,12 +202,11 @@ std::string verification_lines(const json::Value& document, WallTime now) {
 Table members_table(const json::Value& document,
                     const std::optional<std::string>& initialize,
                     const ListOptions& options) {
+  std::multimap<std::string, const json::Value*> by_name;
+  for (const auto& member : listed_members(document))
+    by_name.emplace(member.get_string("name"), &member);
   std::vector<const json::Value*> members;
-  if (const auto* list = document.find("members"); list && list->as_array())
-    for (const auto& member : *list->as_array()) members.push_back(&member);
-  std::sort(members.begin(), members.end(), [](const auto* a, const auto* b) {
-    return a->get_string("name") < b->get_string("name");
-  });
+  for (const auto& entry : by_name) members.push_back(entry.second);
 
   Table table;
   const std::string scope = document.get_string("scope");
@@ -253,7 +256,8 @@ Table members_table(const json::Value& document,
   for (const auto& place : places) {
     const auto& member = *place.member;
     auto at = positions(member);
-    std::vector<json::Value> row;
+    auto& row = table.rows.emplace_back();
+    row.reserve(table.columns.size());
     row.emplace_back(scope);
     row.emplace_back(place.prefix + member.get_string("name"));
     row.emplace_back(host_cell(member, port));
@@ -270,7 +274,6 @@ Table members_table(const json::Value& document,
     if (scheduled) row.emplace_back(scheduled_restart(member));
     if (tags) row.push_back(tags_cell(member, options));
     if (unfit) row.push_back(text_cell(member, "unfit"));
-    table.rows.push_back(std::move(row));
   }
   return table;
 }
@@ -283,53 +286,51 @@ std::string service_info(const json::Value& document, WallTime now) {
     out += " " + leads + "\n";
   else if (lacks_leader(document) && document.find("store_problem") == nullptr)
     out += " No member leads. `spiloctl why` tells the reason.\n";
-  if (const auto* list = document.find("members"); list && list->as_array())
-    for (const auto& member : *list->as_array()) {
-      for (const char* key : {"configuration_problem", "sync_problem", "disk_problem"})
-        if (const auto problem = member.get_string(key); !problem.empty())
-          out += fmt::format(" {}: {}\n", member.get_string("name"), problem);
-      if (const auto lacks = lacks_in(member.find("unfit")); !lacks.empty())
-        out += fmt::format(" {} lacks {}\n", member.get_string("name"), list_of_lacks(lacks));
-      // Less than that is usual under load.
-      if (const auto delay = member.get_int("replay_delay"); delay >= 5)
-        out += fmt::format(" {}: its replay is {} s behind\n", member.get_string("name"), *delay);
-      if (const auto version = member.get_string("pending_version"); !version.empty())
-        out += fmt::format(
-            " {}: PostgreSQL {} is installed, but does not run. Run `spiloctl restart "
-            "--rolling`\n",
-            member.get_string("name"),
-            version);
-      out += backup_lines(member, now);
-    }
+  for (const auto& member : listed_members(document)) {
+    for (const char* key : {"configuration_problem", "sync_problem", "disk_problem"})
+      if (const auto problem = member.get_string(key); !problem.empty())
+        out += fmt::format(" {}: {}\n", member.get_string("name"), problem);
+    if (const auto lacks = lacks_in(member.find("unfit")); !lacks.empty())
+      out += fmt::format(" {} lacks {}\n", member.get_string("name"), list_of_lacks(lacks));
+    // Less than that is usual under load.
+    if (const auto delay = member.get_int("replay_delay"); delay >= 5)
+      out += fmt::format(" {}: its replay is {} s behind\n", member.get_string("name"), *delay);
+    if (const auto version = member.get_string("pending_version"); !version.empty())
+      out += fmt::format(
+          " {}: PostgreSQL {} is installed, but does not run. Run `spiloctl restart "
+          "--rolling`\n",
+          member.get_string("name"),
+          version);
+    out += backup_lines(member, now);
+  }
   for (const char* key : {"zone_problem", "vacant_zones"})
     if (const auto problem = document.get_string(key); !problem.empty())
       out += " Now: " + problem + "\n";
   out += verification_lines(document, now);
   if (document.get_bool("pause")) out += " Maintenance mode: on\n";
-  if (const auto* list = document.find("members"); list && list->as_array())
-    for (const auto& member : *list->as_array())
-      if (const auto data = member.get_string("own_history"); !data.empty()) {
-        // The agents compare the text of Member::by_hand, so it can't change. It names only one cause.
-        constexpr auto foreign_timeline =
-            "no leader of this cluster has begun its timeline (possible causes: a promotion by "
-            "hand, a recovered backup, WAL from another site)";
-        const bool outside = member.get_string("role") == "standby_leader";
-        const auto name = member.get_string("name");
-        const auto finding = lacks_leader(document)
-                                 ? std::string("may have data that the last leader lacked")
-                                 : fmt::format("has data that the {} lacks, and does not follow it",
-                                               outside ? "external server" : "leader");
-        out += fmt::format(
-            " {0} {1}: {2}\n"
-            "   to go on with them: {3}\n"
-            "   to give them up:    spiloctl reinit --force {4} {0} --from-leader\n",
-            name,
-            finding,
-            data == Member::by_hand ? foreign_timeline : data,
-            outside ? "stop the other site, then spiloctl promote-cluster"
-                    : "spiloctl failover --candidate " + name,
-            document.get_string("scope"));
-      }
+  for (const auto& member : listed_members(document))
+    if (const auto data = member.get_string("own_history"); !data.empty()) {
+      // The agents compare the text of Member::by_hand, so it can't change. It names only one cause.
+      constexpr auto foreign_timeline =
+          "no leader of this cluster has begun its timeline (possible causes: a promotion by "
+          "hand, a recovered backup, WAL from another site)";
+      const bool outside = member.get_string("role") == "standby_leader";
+      const auto name = member.get_string("name");
+      const auto finding = lacks_leader(document)
+                               ? std::string("may have data that the last leader lacked")
+                               : fmt::format("has data that the {} lacks, and does not follow it",
+                                             outside ? "external server" : "leader");
+      out += fmt::format(
+          " {0} {1}: {2}\n"
+          "   to go on with them: {3}\n"
+          "   to give them up:    spiloctl reinit --force {4} {0} --from-leader\n",
+          name,
+          finding,
+          data == Member::by_hand ? foreign_timeline : data,
+          outside ? "stop the other site, then spiloctl promote-cluster"
+                  : "spiloctl failover --candidate " + name,
+          document.get_string("scope"));
+    }
   const auto* scheduled = document.find("scheduled_switchover");
   if (!scheduled || !scheduled->is_object()) return out;
   out += " Switchover scheduled at: " + scheduled->get_string("at") + "\n";
@@ -352,13 +353,13 @@ Table history_table(const std::vector<HistoryLine>& lines) {
   Table table;
   table.columns = {{"TL", "", true}, {"LSN", "", true}, {"Reason"}, {"Timestamp"}, {"New Leader"}};
   for (const auto& line : lines) {
-    std::vector<json::Value> row;
+    auto& row = table.rows.emplace_back();
+    row.reserve(table.columns.size());
     row.emplace_back(static_cast<std::int64_t>(to_int(line.timeline)));
     row.emplace_back(to_int(line.switch_lsn));
     row.emplace_back(line.reason);
     row.emplace_back(line.timestamp);
     row.emplace_back(line.new_leader);
-    table.rows.push_back(std::move(row));
   }
   return table;
 }

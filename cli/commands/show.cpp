@@ -53,19 +53,22 @@ void explain_missing_leader(Cluster& cluster, Picture& picture) {
   picture.document.set("instead_of_leader", std::move(text));
 }
 
-// Prints every cluster once. Returns the dcs::Index that each cluster had, for wait_for_change().
-std::vector<dcs::Index> show_all(App& app,
-                                 std::vector<Overview>& clusters,
-                                 const VerbOptions& options) {
-  std::vector<dcs::Index> seen;
+// Brings the picture of each cluster up to date, and prints it.
+void show_all(App& app,
+              std::vector<Overview>& clusters,
+              std::vector<Picture>& pictures,
+              const VerbOptions& options) {
   std::string text;
   std::string hints;
   if (options.timestamp) text += app.stamp() + "\n";
   const bool has_room = options.format == Format::pretty || options.format == Format::topology;
-  for (auto& overview : clusters) {
-    Picture picture = overview.load();
+  for (std::size_t i = 0; i < clusters.size(); ++i) {
+    auto& overview = clusters[i];
+    auto& picture = pictures[i];
+    // Only a picture from the store has an index.
+    if (picture.view.index == dcs::Index{} || !overview.cluster().catch_up(picture))
+      picture = overview.load();
     auto& cluster = overview.cluster();
-    seen.push_back(picture.view.index);
     if (has_room && overview.outage().empty()) explain_missing_leader(cluster, picture);
     text += render_members(picture.document,
                            picture.view.initialize,
@@ -84,19 +87,18 @@ std::vector<dcs::Index> show_all(App& app,
   const bool clears = options.watch && app.terminal().stdout_is_terminal();
   app.print(clears ? std::string(clear_screen) + text : text);
   app.terminal().err(hints);
-  return seen;
 }
 
 // Waits until one of the clusters changes, or until the time of option -w has passed.
 void wait_for_change(App& app,
                      std::vector<Overview>& clusters,
-                     const std::vector<dcs::Index>& seen,
+                     const std::vector<Picture>& pictures,
                      double limit_s) {
   const auto limit = limit_s > 0 ? from_seconds(limit_s) : Duration(1h);
   const TimePoint until = app.in(limit);
   std::vector<std::unique_ptr<Pending<void>>> changes;
   for (std::size_t i = 0; i < clusters.size(); ++i)
-    changes.push_back(app.start(clusters[i].cluster().changed(seen[i], until)));
+    changes.push_back(app.start(clusters[i].cluster().changed(pictures[i].view.index, until)));
   app.run_until(
       [&] {
         return std::any_of(
@@ -107,11 +109,12 @@ void wait_for_change(App& app,
 
 Exit show(App& app, const VerbOptions& options) {
   auto clusters = open_all(app, options);
-  auto seen = show_all(app, clusters, options);
+  std::vector<Picture> pictures(clusters.size());
+  show_all(app, clusters, pictures, options);
   while (options.watch) {
-    wait_for_change(app, clusters, seen, options.watch_s);
+    wait_for_change(app, clusters, pictures, options.watch_s);
     try {
-      seen = show_all(app, clusters, options);
+      show_all(app, clusters, pictures, options);
     } catch (const Stop& problem) {
       // An outage of the store must not end the watch, so show the problem and try again.
       app.note(problem.message());
@@ -147,8 +150,8 @@ Exit topology(App& app, const VerbOptions& given) {
 
 Exit history(App& app, const VerbOptions& options) {
   Cluster cluster(app, load_settings(app), cluster_word(options));
-  const Picture picture = cluster.load();
-  const auto lines = picture.view.history.value_or(std::vector<HistoryLine>{});
+  Picture picture = cluster.load();
+  const auto lines = std::move(picture.view.history).value_or(std::vector<HistoryLine>{});
   app.print(render(history_table(lines), options.format));
   if (lines.empty() && !app.options().compat)
     app.note(picture.view.members.empty()
@@ -232,12 +235,8 @@ Exit dsn(App& app, const VerbOptions& options) {
 Exit rules(App& app, const VerbOptions& options) {
   Table table;
   table.columns = {{"Rule"}, {"What it means"}};
-  for (const auto& rule : ha::all_rules()) {
-    std::vector<json::Value> row;
-    row.emplace_back(std::string(rule.name));
-    row.emplace_back(std::string(rule.sentence));
-    table.rows.push_back(std::move(row));
-  }
+  for (const auto& rule : ha::all_rules())
+    table.rows.push_back({json::Value(rule.name), json::Value(rule.sentence)});
   if (options.format_given) {
     app.print(render(table, options.format));
     return Exit::done;

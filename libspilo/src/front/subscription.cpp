@@ -21,11 +21,7 @@ bool is_news(const Expected<Client::State>& before, const Expected<Client::State
   // The errors during one outage can differ.
   if (!now)
     return (before.error().code == Code::not_found) != (now.error().code == Code::not_found);
-  const auto without_lag = [](Client::State state) {
-    for (auto& member : state.members) member.lag = 0;
-    return state;
-  };
-  return without_lag(*before) != without_lag(*now);
+  return *before != *now;
 }
 
 }  // namespace
@@ -48,15 +44,18 @@ struct Subscription::Filter final : Watcher {
   void see(const Result<ClusterView>& view, const std::string& where) override {
     auto now = view.has_value() ? state_of(*view, store.scope, where)
                                 : failure_of_read(view.error().in("reading the cluster").in(where));
-    if (reported && !is_news(*reported, now)) return;
-    reported = std::move(now);
+    auto without_lag = now;
+    if (without_lag)
+      for (auto& member : without_lag->members) member.lag = 0;
+    if (reported && !is_news(*reported, without_lag)) return;
+    reported = std::move(without_lag);
 
     const std::lock_guard lock(mutex);
-    if (deliver) deliver(*reported);
+    if (deliver) deliver(now);
   }
 
   const config::StoreOptions store;
-  std::optional<Expected<Client::State>> reported;  // only the hub's thread uses it
+  std::optional<Expected<Client::State>> reported;  // without lags; only for the hub's thread
   std::mutex mutex;                                 // protects `deliver`
   Deliver deliver;
 };

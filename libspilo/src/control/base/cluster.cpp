@@ -146,6 +146,7 @@ Async<Picture> Cluster::read(TimePoint deadline) {
 Async<Picture> Cluster::read_store(TimePoint deadline) {
   Result<ClusterView> view = co_await store_->load(dcs::Freshness::linearizable, deadline);
   if (view.has_error()) co_return view.error();
+  catch_ups_ = 0;
   for (const auto* list : {&view->left, &view->members})
     for (const auto& member : *list) proofs_[member.api_url] = net::proof_for(member);
   Picture picture;
@@ -197,12 +198,31 @@ Async<void> Cluster::changed(dcs::Index seen, TimePoint deadline) {
     co_return Result<void>();
   }
   Result<dcs::Index> now = co_await owned_->changed_since(seen, deadline);
+  if (now.has_value()) reported_ = *now;
   if (now.has_error() && !now.error().is(errc::timed_out)) {
     // The caller will read the cluster next, and that read reports the error. Wait a second first,
     // so that a broken store is not asked in a tight loop.
     co_await sleep_until(caller_.clock(), std::min(deadline, caller_.in(1s)));
   }
   co_return Result<void>();
+}
+
+bool Cluster::catch_up(Picture& picture) {
+  // Writes can come faster than a terminal shows them. A read skips those that are waiting.
+  constexpr int most_catch_ups = 10;
+  auto& view = picture.view;
+  const auto reported = std::exchange(reported_, dcs::Index{});
+  if (reported <= view.index || ++catch_ups_ > most_catch_ups) return false;
+  const auto written = parse_member_writes(owned_->reported_writes(view.index, reported));
+  const auto stays = [&](const Member& one) {
+    return !one.left && view.member(one.name) != nullptr;
+  };
+  if (written.empty() || !std::ranges::all_of(written, stays)) return false;
+
+  for (const auto& one : written) *std::ranges::find(view.members, one.name, &Member::name) = one;
+  view.index = reported;
+  picture.document = cluster_document(view, Scope(scope_));
+  return true;
 }
 
 ClusterStore& Cluster::store() {

@@ -62,6 +62,9 @@ class Cluster {
   Picture require(Result<Picture> picture) const;
   // Completes as soon as something may have changed since `seen`, or at the deadline.
   Async<void> changed(dcs::Index seen, TimePoint deadline);
+  // For displays, after changed(): adds the reported writes of member keys to `picture`, without a
+  // call to the store. False: the caller must read the cluster.
+  bool catch_up(Picture& picture);
 
   // For commands that write to the store directly. With --node there is no store, and this throws
   // Stop.
@@ -91,6 +94,8 @@ class Cluster {
   net::Login login_;
   net::Login former_login_;
   std::map<std::string, net::Proof> proofs_;  // by api_url, as last read from the store
+  dcs::Index reported_;                       // by the last changed()
+  int catch_ups_ = 0;                         // since the last read
   std::unique_ptr<dcs::Store> owned_;
   std::unique_ptr<ClusterStore> store_;
   std::unique_ptr<net::HttpClient> http_;
