@@ -56,33 +56,12 @@ void dump_string(std::string& out, std::string_view text) {
   out += '"';
   for (std::size_t at = 0; at < text.size();) {
     const char32_t code = next_code_point(text, at);
-    switch (code) {
-      case '"':
-        out += "\\\"";
-        continue;
-      case '\\':
-        out += "\\\\";
-        continue;
-      case '\n':
-        out += "\\n";
-        continue;
-      case '\r':
-        out += "\\r";
-        continue;
-      case '\t':
-        out += "\\t";
-        continue;
-      case '\b':
-        out += "\\b";
-        continue;
-      case '\f':
-        out += "\\f";
-        continue;
-      default:
-        break;
-    }
     if (code >= 0x20 && code < 0x7f) {
+      if (code == '"' || code == '\\') out += '\\';
       out += static_cast<char>(code);
+    } else if (code >= '\b' && code <= '\r' && code != '\v') {
+      out += '\\';
+      out += "btnvfr"[code - U'\b'];
     } else if (code < 0x10000) {
       out += fmt::format("\\u{:04x}", static_cast<unsigned>(code));
     } else {
@@ -101,10 +80,8 @@ void dump_to(std::string& out, const Value& value, Style style, int depth) {
   const char* colon = style == Style::compact ? ":" : ": ";
   if (const auto* array = value.as_array()) {
     out += '[';
-    bool first = true;
     for (const auto& item : *array) {
-      if (!first) out += comma;
-      first = false;
+      if (&item != &array->front()) out += comma;
       newline(depth + 1);
       dump_to(out, item, style, depth + 1);
     }
@@ -112,10 +89,8 @@ void dump_to(std::string& out, const Value& value, Style style, int depth) {
     out += ']';
   } else if (const auto* object = value.as_object()) {
     out += '{';
-    bool first = true;
     for (const auto& [key, item] : *object) {
-      if (!first) out += comma;
-      first = false;
+      if (&key != &object->front().first) out += comma;
       newline(depth + 1);
       dump_string(out, key);
       out += colon;
