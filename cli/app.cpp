@@ -80,6 +80,13 @@ Aborted aborted(Terminal& terminal) {
                        "ask nothing with --force.");
 }
 
+std::string answer_to(Terminal& terminal, std::string_view prompt) {
+  terminal.out(prompt);
+  if (const auto line = terminal.read_line()) return std::string(trimmed(*line));
+  terminal.out("\n");
+  throw aborted(terminal);
+}
+
 }  // namespace
 
 std::unique_ptr<Terminal> system_terminal() {
@@ -91,14 +98,9 @@ App::App(GlobalOptions options, Terminal& terminal)
 
 std::string App::ask(std::string_view question, std::optional<std::string> otherwise) {
   for (;;) {
-    terminal_.out(otherwise ? fmt::format("{} [{}]: ", question, *otherwise)
-                            : fmt::format("{}: ", question));
-    const auto line = terminal_.read_line();
-    if (!line) {
-      terminal_.out("\n");
-      throw aborted(terminal_);
-    }
-    std::string answer(trimmed(*line));
+    auto answer = answer_to(
+        terminal_,
+        otherwise ? fmt::format("{} [{}]: ", question, *otherwise) : fmt::format("{}: ", question));
     if (!answer.empty()) return answer;
     if (otherwise) return *otherwise;
   }
@@ -106,13 +108,7 @@ std::string App::ask(std::string_view question, std::optional<std::string> other
 
 bool App::confirm(std::string_view question) {
   for (;;) {
-    terminal_.out(fmt::format("{} [y/N]: ", question));
-    const auto line = terminal_.read_line();
-    if (!line) {
-      terminal_.out("\n");
-      throw aborted(terminal_);
-    }
-    const auto answer = lower_case(trimmed(*line));
+    const auto answer = lower_case(answer_to(terminal_, fmt::format("{} [y/N]: ", question)));
     if (answer == "y" || answer == "yes") return true;
     if (answer.empty() || answer == "n" || answer == "no") return false;
     terminal_.out("Please answer y or n.\n");

@@ -30,7 +30,7 @@ Exit check_store(App& app, const VerbOptions& options) {
 
   const InterruptNotice notice(
       "\nInterrupted: scopes named spilo-check-* may remain in the store. No cluster uses them.\n",
-      app.options().compat);
+      app.compat());
   const auto only = options.words.empty() ? std::string() : options.words[0];
   check::check_plugin(settings.store, prefix, only, report);
   // On broken records, the suite would only repeat the failure after long waits.

@@ -121,6 +121,17 @@ Exit completion(App& app, const VerbOptions& options);
 std::string cluster_word(const VerbOptions& options);
 std::vector<std::string> member_words(const VerbOptions& options);
 
+// Asks `question`, unless --force is given. Throws Stop with `refusal` if the answer is no.
+void require_yes(App& app,
+                 const VerbOptions& options,
+                 const std::string& question,
+                 const std::string& refusal);
+
+// The text of --scheduled, or else the answer to a question; "now" with --force.
+std::string schedule_text(App& app, const VerbOptions& options, std::string_view action);
+// Throws Stop if `text` is not a time.
+WallTime scheduled_time(const App& app, const std::string& text);
+
 // The time that --since names, or the earliest one without that option. Throws Stop.
 WallTime since_of(const App& app, const VerbOptions& options);
 

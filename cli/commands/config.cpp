@@ -93,7 +93,7 @@ Exit edit_config(App& app, const VerbOptions& options) {
   // If the whole document is replaced, check all of it, not only what has changed.
   require_valid(options.replace_file.empty() ? before : json::Value::object(), after);
   for (const auto& warning : warnings_of_change(before, after)) app.note("Warning: " + warning);
-  if (const auto next = parse_dynamic_config(after); next && !app.options().compat)
+  if (const auto next = parse_dynamic_config(after); next && !app.compat())
     if (const auto vacant = vacant_zones(*next, picture.view); !vacant.empty())
       app.note("Warning: " + vacant);
   const bool from_stdin = options.apply_file == "-" || options.replace_file == "-";
@@ -105,7 +105,7 @@ Exit edit_config(App& app, const VerbOptions& options) {
     app.say("Not changed");
     return Exit::done;
   }
-  const InterruptNotice notice(change_was_sent, app.options().compat);
+  const InterruptNotice notice(change_was_sent, app.compat());
   replace_config(cluster, picture, after);
   app.say("Configuration changed");
   for (const auto& sentence : overridden_changes(cluster, picture.view, before, after))

@@ -3,7 +3,6 @@
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
-#include "cli/schedule.hpp"
 #include "control/handover/fit_candidate.hpp"
 #include "control/handover/handover.hpp"
 #include "control/handover/handover_checks.hpp"
@@ -47,26 +46,6 @@ void choose_candidate(App& app,
   for (const auto& warning : warnings) app.note("Warning: " + warning);
 }
 
-void choose_time(App& app,
-                 const VerbOptions& options,
-                 const ClusterView& view,
-                 HandoverRequest& request) {
-  std::string text = options.scheduled;
-  if (text.empty())
-    text = options.force ? "now"
-                         : app.ask(fmt::format("When should the switchover take place (e.g. {} )",
-                                               app.stamp().substr(0, 16).replace(10, 1, "T")),
-                                   "now");
-  if (text == "now") return;
-  request.at = parse_schedule(text, app.clock().wall_now());
-  if (!request.at)
-    throw Stop(Exit::usage,
-               fmt::format("Unable to parse scheduled timestamp ({}). It should be in an "
-                           "unambiguous format, e.g. 2026-05-06T07:08+02:00",
-                           text));
-  check_time(app, view, *request.at, text);
-}
-
 void ask_consent(App& app,
                  Cluster& cluster,
                  const VerbOptions& options,
@@ -76,15 +55,16 @@ void ask_consent(App& app,
   for (const auto& slot : slots) app.note("Warning: " + slot);
   if (const auto undone = undone_by_failback(view, request); !undone.empty())
     app.note("Warning: " + undone);
-  if (options.force && !lost.empty() && !app.options().compat) app.note(lost + ".");
+  if (options.force && !lost.empty() && !app.compat()) app.note(lost + ".");
   if (options.force) return;
   // Without a question, the drain names these sessions.
-  if (request.switchover && !app.options().compat)
+  if (request.switchover && !app.compat())
     for (const auto& warning : sessions_lost_by_switchover(cluster, view))
       app.note("Warning: " + warning);
-  if (!lost.empty() &&
-      !app.confirm(fmt::format("{}. Fail over to {} anyway?", lost, request.candidate)))
-    throw Stop(Exit::error, "Aborted " + request.action());
+  const auto refusal = "Aborted " + request.action();
+  if (!lost.empty())
+    require_yes(
+        app, options, fmt::format("{}. Fail over to {} anyway?", lost, request.candidate), refusal);
   const std::string demoting =
       request.leader.empty() ? "" : ", demoting current leader " + request.leader;
   const std::string question =
@@ -97,7 +77,7 @@ void ask_consent(App& app,
                                request.action(),
                                cluster.name(),
                                demoting);
-  if (!app.confirm(question)) throw Stop(Exit::error, "Aborted " + request.action());
+  require_yes(app, options, question, refusal);
 }
 
 Exit run(App& app, const VerbOptions& options, bool is_switchover) {
@@ -116,7 +96,11 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   request.no_terminate = options.no_terminate;
   choose_leader(app, cluster, options, picture.view, request);
   choose_candidate(app, cluster, options, picture.view, request);
-  if (is_switchover) choose_time(app, options, picture.view, request);
+  const auto when = is_switchover ? schedule_text(app, options, "switchover") : std::string("now");
+  if (when != "now") {
+    request.at = scheduled_time(app, when);
+    check_time(app, picture.view, *request.at, when);
+  }
   ask_consent(app, cluster, options, picture.view, request);
   // Without a leader, the candidate may lack any number of commits. Patroni ignores `led_by`.
   if (!is_switchover && !options.force && holder(cluster.load().view) != holder(picture.view))
@@ -124,7 +108,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
                "The leader has changed or was lost while the question was open. Nothing was "
                "changed: repeat the command.");
 
-  const InterruptNotice notice(request_goes_on, app.options().compat);
+  const InterruptNotice notice(request_goes_on, app.compat());
   SparedWork work(cluster,
                   options.work_wait_s ? patience_in(app, options) : Patience{Spares::nothing, {}});
   const bool stops_now = is_switchover && !request.at && !request.no_wait && !app.compat();
@@ -138,7 +122,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   if (!outcome.advice.empty()) app.note(outcome.advice);
   const bool stamped = outcome.code == Exit::done || outcome.table;
   if (!outcome.text.empty()) app.say((stamped ? app.stamp() + " " : "") + outcome.text);
-  if (!app.options().compat && !request.at)
+  if (!app.compat() && !request.at)
     app.say(fmt::format("It took {:.3f} s.", in_seconds(outcome.took)));
   if (outcome.table) {
     // The outcome is known. It does not depend on whether the cluster can be shown.

@@ -24,17 +24,15 @@ void ask_consent(App& app,
                  const VerbOptions& options,
                  const std::string& action,
                  const std::vector<Member>& members) {
-  if (options.force) return;
-  if (!app.confirm(
-          fmt::format("Are you sure you want to {} members {}?", action, names_of(members))))
-    throw Stop(Exit::error, "Aborted " + action);
+  const auto question =
+      fmt::format("Are you sure you want to {} members {}?", action, names_of(members));
+  require_yes(app, options, question, "Aborted " + action);
 }
 
-Exit worse(Exit a, Exit b) {
-  return std::max(a, b);
-}
-
-RestartPlan plan_restart(App& app, const VerbOptions& options, const ClusterView& view) {
+RestartPlan plan_restart(App& app,
+                         const VerbOptions& options,
+                         const ClusterView& view,
+                         const std::string& when) {
   RestartPlan plan;
   plan.no_wait = options.no_wait;
   plan.replaces_schedule = options.force;
@@ -43,17 +41,17 @@ RestartPlan plan_restart(App& app, const VerbOptions& options, const ClusterView
   if (version.empty() && !options.force)
     version = app.ask("Restart if the PostgreSQL version is less than provided (e.g. 15.2)", "");
   if (!version.empty()) plan.body.set("postgres_version", version);
-  if (!options.scheduled.empty() && options.scheduled != "now") {
-    const auto at = parse_schedule(options.scheduled, app.clock().wall_now());
-    if (!at)
-      throw Stop(Exit::usage,
-                 fmt::format("Unable to parse scheduled timestamp ({}). It should be in an "
-                             "unambiguous format, e.g. 2026-05-06T07:08+02:00",
-                             options.scheduled));
-    schedule_restart(plan, view, *at);
-  }
+  if (when != "now") schedule_restart(plan, view, scheduled_time(app, when));
   if (!options.restart_timeout.empty()) plan.body.set("timeout", options.restart_timeout);
   return plan;
+}
+
+// With --compat the cluster must be named: patronictl refuses restart, reinit, reload and flush
+// without a cluster name, and scripts rely on that.
+std::string named_cluster(const App& app, const VerbOptions& options) {
+  if (app.compat() && options.words.empty())
+    throw WrongArguments("Missing argument 'CLUSTER_NAME'.");
+  return cluster_word(options);
 }
 
 }  // namespace
@@ -75,6 +73,28 @@ void require_role(const std::string& role) {
                     role));
 }
 
+void require_yes(App& app,
+                 const VerbOptions& options,
+                 const std::string& question,
+                 const std::string& refusal) {
+  if (!options.force && !app.confirm(question)) throw Stop(Exit::error, refusal);
+}
+
+std::string schedule_text(App& app, const VerbOptions& options, std::string_view action) {
+  if (!options.scheduled.empty()) return options.scheduled;
+  if (options.force) return "now";
+  const std::string example = app.stamp().substr(0, 16).replace(10, 1, "T");
+  return app.ask(fmt::format("When should the {} take place (e.g. {} )", action, example), "now");
+}
+
+WallTime scheduled_time(const App& app, const std::string& text) {
+  if (const auto at = parse_schedule(text, app.clock().wall_now())) return *at;
+  throw Stop(Exit::usage,
+             fmt::format("Unable to parse scheduled timestamp ({}). It should be in an "
+                         "unambiguous format, e.g. 2026-05-06T07:08+02:00",
+                         text));
+}
+
 Patience patience_in(const App& app, const VerbOptions& options) {
   const bool terminates = options.terminate || (app.compat() && !options.no_terminate);
   return patience_of(options.no_terminate,
@@ -91,32 +111,15 @@ std::vector<std::string> member_words(const VerbOptions& options) {
   return {options.words.begin() + 1, options.words.end()};
 }
 
-namespace {
-
-// With --compat the cluster must be named: patronictl refuses restart, reinit, reload and flush
-// without a cluster name, and scripts rely on that.
-std::string named_cluster(const App& app, const VerbOptions& options) {
-  if (app.options().compat && options.words.empty())
-    throw WrongArguments("Missing argument 'CLUSTER_NAME'.");
-  return cluster_word(options);
-}
-
-}  // namespace
-
-Exit restart(App& app, const VerbOptions& given) {
-  if (given.rolling) return rolling_restart(app, given);
-  VerbOptions options = given;
+Exit restart(App& app, const VerbOptions& options) {
+  if (options.rolling) return rolling_restart(app, options);
   Cluster cluster(app, load_settings(app), named_cluster(app, options));
   const Picture picture = cluster.load();
   require_members(cluster, picture.view);
   show_members(app, cluster, picture);
   auto members = select_members(cluster, picture.view, options.role, member_words(options));
-  if (options.scheduled.empty() && !options.force)
-    options.scheduled = app.ask(fmt::format("When should the restart take place (e.g. {} )",
-                                            app.stamp().substr(0, 16).replace(10, 1, "T")),
-                                "now");
-  const bool now = options.scheduled.empty() || options.scheduled == "now";
-  if (options.pending && now)
+  const auto when = schedule_text(app, options, "restart");
+  if (options.pending && when == "now")
     std::erase_if(members, [&](const Member& member) {
       return !member.pending_restart &&
              !needs_restart(cluster, member, picture.view.config_version);
@@ -127,7 +130,7 @@ Exit restart(App& app, const VerbOptions& given) {
   }
   // Restart replicas before the primary. A higher max_connections, for example, must be active on
   // the replicas first.
-  const bool in_turn = !app.options().compat && member_words(options).empty();
+  const bool in_turn = !app.compat() && member_words(options).empty();
   if (in_turn)
     std::stable_partition(members.begin(), members.end(), [&](const Member& member) {
       return !is_leader(member, picture.view);
@@ -137,13 +140,13 @@ Exit restart(App& app, const VerbOptions& given) {
     std::random_device dice;
     members = {members[dice() % members.size()]};
   }
-  const RestartPlan plan = plan_restart(app, options, picture.view);
-  const InterruptNotice notice(request_goes_on, app.options().compat);
+  const RestartPlan plan = plan_restart(app, options, picture.view, when);
+  const InterruptNotice notice(request_goes_on, app.compat());
   Exit code = Exit::done;
   SparedWork work(cluster, patience_in(app, options));
   for (auto it = members.begin(); it != members.end(); ++it) {
     const auto result = app.tell(restart_member(cluster, picture.view, plan, *it, work));
-    code = worse(code, result);
+    code = std::max(code, result);
     if (!in_turn || result == Exit::done || it + 1 == members.end()) continue;
     // A member that refuses, for example because it has the new version already, still serves.
     if (result == Exit::refused && status_of(cluster, *it).get_string("state") == "running")
@@ -166,10 +169,10 @@ Exit reload(App& app, const VerbOptions& options) {
   show_members(app, cluster, picture);
   const auto members = select_members(cluster, picture.view, options.role, member_words(options));
   ask_consent(app, options, "reload", members);
-  const InterruptNotice notice(request_goes_on, app.options().compat);
+  const InterruptNotice notice(request_goes_on, app.compat());
   Exit code = Exit::done;
   for (const auto& member : members)
-    code = worse(code, app.tell(reload_member(cluster, picture.view, member)));
+    code = std::max(code, app.tell(reload_member(cluster, picture.view, member)));
   return code;
 }
 
@@ -179,7 +182,7 @@ Exit reinit(App& app, const VerbOptions& options) {
   require_members(cluster, picture.view);
   show_members(app, cluster, picture);
   auto names = member_words(options);
-  if (names.empty() && options.force && !app.options().compat)
+  if (names.empty() && options.force && !app.compat())
     throw WrongArguments("Which members are to be copied anew? With --force they must be named.");
   if (names.empty() && !options.force) {
     const auto all = select_members(cluster, picture.view, "replica", {});
@@ -193,11 +196,11 @@ Exit reinit(App& app, const VerbOptions& options) {
                        std::ranges::count(names, view.leader->holder.str()) > 0;
   const auto members = select_members(cluster, view, outside ? "any" : "replica", names);
   if (const auto warning = last_copy_warning(view, members);
-      !warning.empty() && !outside && !app.options().compat)
+      !warning.empty() && !outside && !app.compat())
     app.note(warning);
   ask_consent(app, options, "reinitialize", members);
 
-  const InterruptNotice notice(request_goes_on, app.options().compat);
+  const InterruptNotice notice(request_goes_on, app.compat());
   Exit code = Exit::done;
   const auto insists = [&](const std::string& refusal) {
     return app.confirm(fmt::format("{}. Do you want to cancel it and reinitialize anyway{}?",
@@ -209,47 +212,29 @@ Exit reinit(App& app, const VerbOptions& options) {
     auto before = before_copy(cluster, member);
     if (const auto refusal =
             order_copy(cluster, member, {options.force, options.from_leader, insists})) {
-      code = worse(code, app.tell(*refusal));
+      code = std::max(code, app.tell(*refusal));
       continue;
     }
     app.say("Success: reinitialize for member " + member.name.str());
     waiting.push_back(std::move(before));
   }
 
-  const bool waits = app.options().compat ? options.wait : !options.no_wait;
+  const bool waits = app.compat() ? options.wait : !options.no_wait;
   if (!waits || waiting.empty()) return code;
   const Duration limit = options.timeout_s > 0 ? from_seconds(options.timeout_s) : Duration(24h);
-  app.say(fmt::format("Waiting for reinitialize to complete on: {}", [&] {
-    std::vector<Member> list;
-    for (const auto& one : waiting) list.push_back(one.member);
-    return names_of(list);
-  }()));
+  std::vector<Member> copied;
+  for (const auto& one : waiting) copied.push_back(one.member);
+  app.say("Waiting for reinitialize to complete on: " + names_of(copied));
   const CopyListener listener{
       .progress = [&](const auto& member, const auto& task) { app.say(member + ": " + task); },
-      .outcome = [&](const Report& report) { code = worse(code, app.tell(report)); }};
+      .outcome = [&](const Report& report) { code = std::max(code, app.tell(report)); }};
   await_reinit(cluster, std::move(waiting), limit, listener);
   return code;
 }
 
-namespace {
-
-Exit flush_restarts(App& app,
-                    Cluster& cluster,
-                    const VerbOptions& options,
-                    const ClusterView& view,
-                    const std::vector<std::string>& names) {
-  const auto members = select_members(cluster, view, options.role, names);
-  ask_consent(app, options, "flush scheduled restart of", members);
-  const InterruptNotice notice(request_goes_on, app.options().compat);
-  Exit code = Exit::done;
-  for (const auto& member : members) code = worse(code, app.tell(flush_restart(cluster, member)));
-  return code;
-}
-
-}  // namespace
-
 Exit flush(App& app, const VerbOptions& options) {
-  auto words = options.words;
+  VerbOptions rest = options;
+  auto& words = rest.words;
   const auto is_target = [](const std::string& word) {
     return word == "restart" || word == "switchover";
   };
@@ -264,14 +249,18 @@ Exit flush(App& app, const VerbOptions& options) {
   if (target.empty())
     throw WrongArguments(
         "What is to be flushed? Usage: spiloctl flush [CLUSTER [MEMBER...]] restart|switchover");
-  VerbOptions rest = options;
-  rest.words = words;
   Cluster cluster(app, load_settings(app), named_cluster(app, rest));
   const Picture picture = cluster.load();
-  if (target == "restart")
-    return flush_restarts(app, cluster, options, picture.view, member_words(rest));
+  if (target == "restart") {
+    const auto members = select_members(cluster, picture.view, options.role, member_words(rest));
+    ask_consent(app, options, "flush scheduled restart of", members);
+    const InterruptNotice notice(request_goes_on, app.compat());
+    Exit code = Exit::done;
+    for (const auto& one : members) code = std::max(code, app.tell(flush_restart(cluster, one)));
+    return code;
+  }
   if (const auto end = nothing_to_withdraw(cluster, picture.view)) return app.tell(*end);
-  const InterruptNotice notice(request_goes_on, app.options().compat);
+  const InterruptNotice notice(request_goes_on, app.compat());
   return app.tell(withdraw_handover(cluster, picture.view));
 }
 

@@ -22,7 +22,7 @@ Exit set_pause(App& app, const VerbOptions& options, bool wanted) {
     throw Stop(Exit::error, wanted ? "Cluster is already paused" : "Cluster is not paused");
 
   const std::string verb = wanted ? "pause" : "resume";
-  const InterruptNotice notice(change_was_sent, app.options().compat);
+  const InterruptNotice notice(change_was_sent, app.compat());
   if (const auto refusal = write_pause(cluster, picture, wanted)) {
     app.say(refusal->text);
     return refusal->code;
@@ -36,7 +36,7 @@ Exit set_pause(App& app, const VerbOptions& options, bool wanted) {
                           behind.size(),
                           verb,
                           fmt::join(behind, ", ")));
-      if (!app.options().compat) return Exit::unknown;
+      if (!app.compat()) return Exit::unknown;
     }
   }
   app.say(fmt::format("Success: cluster management is {}", wanted ? "paused" : "resumed"));

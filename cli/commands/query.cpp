@@ -73,7 +73,7 @@ void print_rows(App& app, const pg::Rows& rows, const VerbOptions& options) {
   constexpr std::size_t piece = 32768;
   const auto format = format_of(options);
   const bool for_programs = format == Format::json || format == Format::yaml;
-  const bool compat = app.options().compat;
+  const bool compat = app.compat();
   Table table;
   table.delimiter = options.delimiter;
   for (std::size_t i = 0; i < rows.columns(); ++i) table.columns.push_back({rows.column_name(i)});
@@ -127,7 +127,7 @@ Exit ask(App& app,
          const std::string& sql,
          const std::string& password) {
   const Picture picture = cluster.load();
-  if (!app.options().compat) require_members(cluster, picture.view);  // the name may be wrong
+  if (!app.compat()) require_members(cluster, picture.view);  // the name may be wrong
   std::string reasons;
   for (const auto& member : suitable_members(picture.view, options)) {
     auto opened = app.wait(
@@ -137,7 +137,7 @@ Exit ask(App& app,
       continue;
     }
     auto connection = std::move(*opened);
-    const InterruptNotice notice(interrupted, app.options().compat);
+    const InterruptNotice notice(interrupted, app.compat());
     const auto rows = app.wait(connection->query(sql, app.in(24h)));
     const auto state = connection->sqlstate();
     connection.reset();  // a slow reader of the output must not keep a transaction open
@@ -145,14 +145,14 @@ Exit ask(App& app,
       print_rows(app, *rows, options);
       return Exit::done;
     }
-    if (!app.options().compat) app.note(rows.error().detail());
+    if (!app.compat()) app.note(rows.error().detail());
     print_failure(app, state.empty() ? rows.error().text() : "ERROR, SQLSTATE: " + state, options);
     return !state.empty() || is_certain(rows.error()) ? Exit::error : Exit::unknown;
   }
   const auto wanted = !options.member.empty() ? "member " + options.member
                       : options.role.empty()  ? std::string("role leader")
                                               : "role " + options.role;
-  if (app.options().compat && !reasons.empty()) app.note(std::exchange(reasons, {}).substr(2));
+  if (app.compat() && !reasons.empty()) app.note(std::exchange(reasons, {}).substr(2));
   print_failure(app, fmt::format("No connection to {} is available{}", wanted, reasons), options);
   return Exit::error;
 }

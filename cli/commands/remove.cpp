@@ -16,7 +16,7 @@ Exit remove(App& app, const VerbOptions& options) {
   const Picture picture = cluster.load();
   require_keys(cluster, picture.view);
   show_members(app, cluster, picture);
-  if (const auto last = unlisted_leader(picture.view); !last.empty() && !app.options().compat)
+  if (const auto last = unlisted_leader(picture.view); !last.empty() && !app.compat())
     app.note(
         fmt::format("Warning: {} has not released the lock, and may still lead in failsafe mode. "
                     "Stop that node first: a new cluster could get a second primary.",
@@ -39,9 +39,9 @@ Exit remove(App& app, const VerbOptions& options) {
                     leader->holder.str())
     throw Stop(Exit::error, "You did not specify the current leader of the cluster");
 
-  const InterruptNotice notice(change_was_sent, app.options().compat);
+  const InterruptNotice notice(change_was_sent, app.compat());
   remove_cluster(cluster);
-  if (!app.options().compat) app.say(fmt::format("Cluster {} is removed.", cluster.name()));
+  if (!app.compat()) app.say(fmt::format("Cluster {} is removed.", cluster.name()));
   return Exit::done;
 }
 
@@ -59,7 +59,7 @@ Exit forget_member(App& app, const VerbOptions& options) {
       throw Aborted("");
     picture = cluster.load();
   }
-  const InterruptNotice notice(request_goes_on, app.options().compat);
+  const InterruptNotice notice(request_goes_on, app.compat());
   return app.tell(remove_member(cluster, picture.view, name));
 }
 

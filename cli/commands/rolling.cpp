@@ -17,10 +17,9 @@ Exit rolling_restart(App& app, const VerbOptions& options) {
   const Picture picture = cluster.load();
   const auto members = select_members(cluster, picture.view, "", request.members);
   show_members(app, cluster, picture);
-  if (!options.force &&
-      !app.confirm(fmt::format("Restart members {} one by one, with a switchover if it is needed?",
-                               names_of(members))))
-    throw Stop(Exit::error, "Aborted restart");
+  const auto question = fmt::format(
+      "Restart members {} one by one, with a switchover if it is needed?", names_of(members));
+  require_yes(app, options, question, "Aborted restart");
 
   const InterruptNotice notice(
       "\nInterrupted: the cluster completes the current step, and begins no other. You can repeat "

@@ -73,9 +73,9 @@ void show_all(App& app,
     text += render_members(picture.document,
                            picture.view.initialize,
                            ListOptions{options.format, options.extended, app.clock().wall_now()});
-    if (has_room && !app.options().compat) text += second_primaries(picture.view);
-    (has_room && !app.options().compat ? text : hints) += overview.outage();
-    if (picture.view.members.empty() && picture.view.left.empty() && !app.options().compat)
+    if (has_room && !app.compat()) text += second_primaries(picture.view);
+    (has_room && !app.compat() ? text : hints) += overview.outage();
+    if (picture.view.members.empty() && picture.view.left.empty() && !app.compat())
       hints += fmt::format("No node of cluster {} has reported to {}. {}\n",
                            cluster.name(),
                            cluster.where(),
@@ -153,7 +153,7 @@ Exit history(App& app, const VerbOptions& options) {
   Picture picture = cluster.load();
   const auto lines = std::move(picture.view.history).value_or(std::vector<HistoryLine>{});
   app.print(render(history_table(lines), options.format));
-  if (lines.empty() && !app.options().compat)
+  if (lines.empty() && !app.compat())
     app.note(picture.view.members.empty()
                  ? fmt::format(
                        "No node of cluster {} has reported to {}.", cluster.name(), cluster.where())
@@ -162,7 +162,7 @@ Exit history(App& app, const VerbOptions& options) {
 }
 
 Exit version(App& app, const VerbOptions& options) {
-  if (app.options().compat)
+  if (app.compat())
     app.say("patronictl version 4.1.4");
   else
     app.say(fmt::format("{} version {}", app.options().program, SPILO_VERSION));
@@ -180,7 +180,7 @@ Exit version(App& app, const VerbOptions& options) {
       code = app.refused(Exit::error);
       continue;
     }
-    const auto library = app.options().compat ? std::string() : one.libspilo;
+    const auto library = app.compat() ? std::string() : one.libspilo;
     const auto patroni = "Patroni " + one.patroni;
     app.say(fmt::format(
         "{}: {}{}",
@@ -189,7 +189,7 @@ Exit version(App& app, const VerbOptions& options) {
         one.postgres != 0 ? " PostgreSQL " + server_version(one.postgres) : ""));
     by_version[library.empty() ? patroni : "libspilo " + library].push_back(one.member);
   }
-  if (by_version.size() > 1 && !app.options().compat) {
+  if (by_version.size() > 1 && !app.compat()) {
     app.say("\nThe members run different versions:");
     for (const auto& [program, names] : by_version)
       app.say(fmt::format("  {}: {}", program, fmt::join(names, ", ")));

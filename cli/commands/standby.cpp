@@ -16,10 +16,10 @@ Exit withdraw_order(App& app,
                     const SiteOrder& order) {
   const Goal& pending = order.goal.standby ? promotion : demotion;
   if (!order.goal.standby) app.say(fmt::format("Warning: {}", risk_of_withdrawn_demotion));
-  if (!options.force && !app.confirm(fmt::format(
-                            "The {} of {} is pending. Withdraw it?", pending.noun, cluster.name())))
-    throw Stop(Exit::error, fmt::format("Aborted cluster {}", order.goal.noun));
-  const InterruptNotice notice(change_was_sent, app.options().compat);
+  const auto question =
+      fmt::format("The {} of {} is pending. Withdraw it?", pending.noun, cluster.name());
+  require_yes(app, options, question, fmt::format("Aborted cluster {}", order.goal.noun));
+  const InterruptNotice notice(change_was_sent, app.compat());
   return app.tell(withdraw_opposite(cluster, picture, order));
 }
 
@@ -42,13 +42,11 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
     else
       app.say("Warning: " + warning);
   }
-  if (!options.force) {
-    const auto consequence = goal.standby ? ": it accepts no writes then" : "";
-    if (!app.confirm(fmt::format(
-            "Are you sure you want to {} {} cluster{}?", goal.verb, cluster.name(), consequence)))
-      throw Stop(Exit::error, fmt::format("Aborted cluster {}", goal.noun));
-  }
-  const InterruptNotice notice(change_was_sent, app.options().compat);
+  const auto consequence = goal.standby ? ": it accepts no writes then" : "";
+  const auto question = fmt::format(
+      "Are you sure you want to {} {} cluster{}?", goal.verb, cluster.name(), consequence);
+  require_yes(app, options, question, fmt::format("Aborted cluster {}", goal.noun));
+  const InterruptNotice notice(change_was_sent, app.compat());
   const auto report = give_order(cluster, picture, order);
   if (report.reached) show_members(app, cluster, *report.reached);
   return app.tell(report);

@@ -55,7 +55,7 @@ Exit end_upgrade(App& app, const VerbOptions& options) {
                  "The upgrade has changed while the question was open. Nothing was changed: repeat "
                  "the command.");
   }
-  const InterruptNotice notice(request_goes_on, app.options().compat);
+  const InterruptNotice notice(request_goes_on, app.compat());
   return app.tell(abort_upgrade(cluster, view));
 }
 
@@ -66,14 +66,14 @@ Exit roll_upgrade_back(App& app, const VerbOptions& options) {
   const auto record = upgrade::parse_record(view.upgrade);
   if (const auto loss = control::loss_of_rollback(view); !loss.empty()) {
     app.note("Warning: " + loss);
-    if (!options.force &&
-        !app.confirm(fmt::format("Are you sure you want to roll cluster {} back to PostgreSQL {}?",
-                                 cluster.name(),
-                                 record.from)))
-      throw Stop(Exit::error, "Nothing was changed");
+    const auto question =
+        fmt::format("Are you sure you want to roll cluster {} back to PostgreSQL {}?",
+                    cluster.name(),
+                    record.from);
+    require_yes(app, options, question, "Nothing was changed");
   }
 
-  const InterruptNotice notice(rollback_goes_on, app.options().compat);
+  const InterruptNotice notice(rollback_goes_on, app.compat());
   return app.tell(
       MajorUpgrade(cluster, record.to, from_seconds(options.timeout_s)).roll_back(view));
 }
@@ -89,7 +89,7 @@ Exit make_upgrade_final(App& app, const VerbOptions& options) {
                                record.from)))
     throw Stop(Exit::error, "Nothing was changed");
 
-  const InterruptNotice notice(request_goes_on, app.options().compat);
+  const InterruptNotice notice(request_goes_on, app.compat());
   return app.tell(finalize_upgrade(cluster));
 }
 
@@ -107,7 +107,7 @@ Exit upgrade_cluster(App& app, const VerbOptions& options) {
   const auto run = [&](bool only_check) {
     const auto view = cluster.load().view;
     require_members(cluster, view);
-    const InterruptNotice notice(upgrade_goes_on, app.options().compat);
+    const InterruptNotice notice(upgrade_goes_on, app.compat());
     auto report = upgrade.run(view, only_check);
     app.tell(report);
     return report;

@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "control/base/member_word.hpp"
+
 namespace spilo::control {
 
 using namespace std::chrono_literals;
@@ -48,10 +50,7 @@ Result<Answer> ask_member(Cluster& cluster,
 }
 
 json::Value status_of(Cluster& cluster, const Member& member) {
-  const auto answer = ask_member(cluster, member, "GET", "/patroni", {}, 2s);
-  if (answer.has_error()) return {};
-  auto document = json::parse(answer->body);
-  return document.has_value() ? std::move(*document) : json::Value();
+  return status_in(ask_member(cluster, member, "GET", "/patroni", {}, 2s));
 }
 
 }  // namespace spilo::control
