@@ -19,7 +19,7 @@ from interfaces import BASELINE, Interface, find_callers
 from table import Row, print_table
 
 OPTIONAL_PROGRAMS = ("etcdctl", "patronictl", "pgbackrest")
-# These features have their own script and table. Each script gets the binaries, these words and the seed.
+# These features have their own script and table. The words stand between the binaries and the seed.
 SCRIPTS = {"router": ["--seed"], "restore": []}
 
 
