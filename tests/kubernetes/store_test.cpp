@@ -121,6 +121,36 @@ TEST_CASE("kubernetes: values that are not UTF-8 are kept") {
   CHECK(w.value(w.client(), "config") == "\xFF\xFE");
 }
 
+TEST_CASE("kubernetes: the watch reports writes with their values, but no other change") {
+  KubeWorld w;
+  auto& writer = w.client();
+  auto& store = w.client();
+  w.renew(writer);
+  const auto first = w.read(store).index();
+  auto seen = first;
+  const auto next_report = [&] {
+    const auto changed = w.wait(store.changed_since(seen, w.soon())).value();
+    return store.reported_writes(std::exchange(seen, changed), changed);
+  };
+  REQUIRE(w.put(writer, "members/n1", "a", dcs::Binding::session).has_value());
+  CHECK(next_report().empty());  // there is no earlier report
+
+  REQUIRE(w.put(writer, "members/n2", "b").has_value());
+  const auto writes = next_report();
+  const auto snapshot = w.read(writer);
+  CHECK(writes == std::vector{*snapshot.find("members/n2")});
+  CHECK(store.reported_writes(first, seen).empty());
+
+  // The read makes one report of a deletion and a write.
+  REQUIRE(w.wait(writer.end_session(w.soon())).has_value());
+  REQUIRE(w.put(writer, "members/n2", "c").has_value());
+  w.read(store);
+  CHECK(next_report().empty());
+
+  w.annotate("-leader", R"({"leader":"patroni"})");
+  CHECK(next_report().empty());
+}
+
 TEST_CASE("kubernetes: a change is noticed although the watch has fallen silent") {
   KubeWorld w;
   auto& writer = w.client();

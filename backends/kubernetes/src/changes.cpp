@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <vector>
 
 #include "store_impl.hpp"
 
@@ -97,7 +98,10 @@ Async<dcs::Index> KubernetesStore::Impl::changed_since(dcs::Index seen, TimePoin
     if (known) {
       // The caller's read stores the changes of other programs.
       const auto draft = unstored_state(*known);
-      if (draft.changed != seen.value) co_return dcs::Index{draft.changed};
+      if (draft.changed != seen.value) {
+        previous_report = std::exchange(last_report, known);
+        co_return dcs::Index{draft.changed};
+      }
       if (clock.now() >= pods_outdated_at()) {
         pods_asked_at = clock.now();
         co_return seen;
@@ -122,6 +126,26 @@ Async<dcs::Index> KubernetesStore::Impl::changed_since(dcs::Index seen, TimePoin
     if (clock.now() > std::exchange(failed_at, clock.now()) + 30s) pauses.reset();
     co_await sleep_until(clock, std::min(deadline, clock.now() + pauses.next()));
   }
+}
+
+// Each event has all keys, so the writes are the difference between two reports. A change of another
+// program is not stored yet: its index matches no state, and the caller reads.
+std::vector<dcs::Entry> KubernetesStore::reported_writes(dcs::Index seen, dcs::Index reported) {
+  const auto& before = impl_->previous_report;
+  const auto& after = impl_->last_report;
+  if (!before || !after->continues(*before)) return {};
+  if (before->state.changed != seen.value || after->state.changed != reported.value) return {};
+  const auto is_deleted = [&](const auto& one) { return !after->state.keys.contains(one.first); };
+  if (std::ranges::any_of(before->state.keys, is_deleted)) return {};
+
+  std::vector<dcs::Entry> writes;
+  for (const auto& [name, key] : after->state.keys) {
+    if (const auto* old = before->state.find(name); old != nullptr && *old == key) continue;
+    if (key.version.count <= seen.value) return {};  // Kubernetes' etcd was restored
+    writes.emplace_back(name, key.value, key.version, SessionId(key.owner));
+  }
+  std::ranges::sort(writes, {}, [](const dcs::Entry& one) { return one.version.count; });
+  return writes;
 }
 
 }  // namespace spilo::kubernetes

@@ -69,6 +69,8 @@ class KubernetesStore final : public dcs::Store {
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override;
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
+  // A key that was written several times appears only with its last value.
+  std::vector<dcs::Entry> reported_writes(dcs::Index seen, dcs::Index reported) override;
 
   // The names of the clusters in the same name space.
   Async<std::set<std::string>> clusters(TimePoint deadline);

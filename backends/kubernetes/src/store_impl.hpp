@@ -84,6 +84,9 @@ struct KubernetesStore::Impl final : record::Client<Objects> {
     Known objects;  // after the stream's last event
     TimePoint heard_at{};
   } watch;
+  // `known` at the last two changes that changed_since() has returned.
+  Known previous_report;
+  Known last_report;
 
   std::vector<Object> pods;
   TimePoint pods_asked_at{};
