@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "core/base64.hpp"
+#include "model/json_parts.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/core/time.hpp"
 #include "spilo/core/version.hpp"
@@ -88,24 +89,19 @@ inline std::uint64_t count_in(const json::Value& object, std::string_view name) 
   return static_cast<std::uint64_t>(object.get_int(name).value_or(0));
 }
 
-inline const json::Object& members_of(const json::Value* object) {
-  static const json::Object none;
-  return object != nullptr && object->is_object() ? *object->as_object() : none;
-}
-
 inline State state_of(const json::Value& keys, const json::Value& head) {
   State out;
   out.revision = count_in(head, "revision");
   out.changed = count_in(head, "changed");
-  for (const auto& [name, one] : members_of(&keys))
+  for (const auto& [name, one] : json::members_of(&keys))
     out.keys[name] = {
         .value = one.get_string("value", from_base64(one.get_string("base64")).value_or("")),
         .version = {count_in(one, "era"), count_in(one, "count")},
         .owner = one.get_string("session")};
-  for (const auto& [name, one] : members_of(head.find("sessions")))
+  for (const auto& [name, one] : json::members_of(head.find("sessions")))
     out.sessions[name] = {one.get_string("beat"),
                           std::chrono::milliseconds(one.get_int("ttl_ms").value_or(0))};
-  for (const auto& [name, one] : members_of(head.find("agreed")))
+  for (const auto& [name, one] : json::members_of(head.find("agreed")))
     out.agreed[name] = one.scalar_text();
   return out;
 }

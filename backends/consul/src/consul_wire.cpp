@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "model/json_parts.hpp"
+
 namespace spilo::consul::wire {
 namespace {
 
@@ -154,8 +156,7 @@ std::string session_request(std::string_view name,
                             std::string_view node,
                             Duration ttl,
                             const std::vector<std::string>& checks) {
-  auto list = json::Value::array();
-  for (const auto& check : checks) list.push(check);
+  const json::Array list(checks.begin(), checks.end());
   auto request = json::Value::object();
   request.set("Name", name);
   if (!node.empty()) request.set("Node", node);
@@ -328,8 +329,6 @@ Result<dcs::Committed> parse_txn(std::string_view body,
                                  Owners& owners) {
   const auto document = json::parse(body);
   if (document.has_error()) return document.error();
-  const auto* results = document->find("Results");
-  const auto* list = results != nullptr ? results->as_array() : nullptr;
   std::vector<std::pair<std::string, dcs::Version>> written;
   for (const auto& [key, value, binding] : folded(transaction)) {
     if (!value) {
@@ -339,8 +338,8 @@ Result<dcs::Committed> parse_txn(std::string_view body,
     // The results can contain a key several times: first its old state, from checks, and at the end
     // the state that was written.
     const json::Value* last = nullptr;
-    for (std::size_t i = 0; list != nullptr && i < list->size(); ++i)
-      if (const auto* kv = (*list)[i].find("KV"); kv != nullptr && key_below(*kv, base) == key)
+    for (const auto& result : json::items_of(document->find("Results")))
+      if (const auto* kv = result.find("KV"); kv != nullptr && key_below(*kv, base) == key)
         last = kv;
     const auto version = last != nullptr ? version_of(*last) : dcs::Version{};
     if (version.era == 0 || version.count == 0)
@@ -356,13 +355,11 @@ Result<dcs::Committed> parse_txn(std::string_view body,
 
 Refusal parse_refusal(std::string_view body, const Plan& plan) {
   Refusal out;
-  const auto document = json::parse(body);
-  const auto* errors = document.has_value() ? document->find("Errors") : nullptr;
-  const auto* list = errors != nullptr ? errors->as_array() : nullptr;
-  for (std::size_t i = 0; list != nullptr && i < list->size(); ++i) {
-    const auto at = (*list)[i].get_int("OpIndex");
+  const auto document = json::parse_or_null(body);
+  for (const auto& error : json::items_of(document.find("Errors"))) {
+    const auto at = error.get_int("OpIndex");
     if (!at || *at < 0 || *at >= static_cast<std::int64_t>(plan.parts.size())) continue;
-    const auto what = (*list)[i].get_string("What");
+    const auto what = error.get_string("What");
     out.text.append(out.text.empty() ? "" : "; ").append(what);
     // If Consul returns errors, the transaction was certainly not done. The text is only used to
     // tell a missing permission from a condition that did not hold.

@@ -6,6 +6,7 @@
 
 #include "consul_wire.hpp"
 #include "core/code_point.hpp"
+#include "model/json_parts.hpp"
 #include "spilo/core/json.hpp"
 
 namespace spilo::consul::wire {
@@ -69,13 +70,9 @@ Result<std::string> service_request(const RegistrationOptions& options, const Se
 }
 
 bool has_other_role(std::string_view service, std::string role) {
-  const auto document = json::parse(service);
-  const auto* tags = document.has_value() ? document->find("Tags") : nullptr;
-  if (tags == nullptr || tags->as_array() == nullptr) return false;
+  const auto document = json::parse_or_null(service);
   const auto has = [&](std::string_view name) {
-    return std::ranges::any_of(*tags->as_array(), [&](const json::Value& tag) {
-      return tag.as_string() != nullptr && *tag.as_string() == name;
-    });
+    return std::ranges::count(json::items_of(document.find("Tags")), json::Value(name)) > 0;
   };
   std::ranges::replace(role, '_', '-');
   return !has(role) && (has("primary") || has("replica") || has("standby-leader"));

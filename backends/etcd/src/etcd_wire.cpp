@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "model/json_parts.hpp"
+
 namespace spilo::etcd::wire {
 namespace {
 
@@ -240,15 +242,12 @@ Result<dcs::Committed> parse_txn(const json::Value& answer,
   if (!answer.get_bool("succeeded"))
     return Error(errc::conflict, "a requirement of the transaction did not hold");
   std::vector<std::pair<std::string, dcs::Version>> read;
-  const auto* responses = answer.find("responses");
-  const auto* list = responses != nullptr ? responses->as_array() : nullptr;
-  for (std::size_t i = 0; list != nullptr && i < list->size(); ++i) {
-    const auto* kvs = (*list)[i].find_path("response_range.kvs");
-    const auto* found = kvs != nullptr ? kvs->as_array() : nullptr;
-    if (found == nullptr || found->empty()) continue;
-    const auto key = from_base64(found->front().get_string("key"));
+  for (const auto& response : json::items_of(answer.find("responses"))) {
+    const auto& found = json::items_of(response.find_path("response_range.kvs"));
+    if (found.empty()) continue;
+    const auto key = from_base64(found.front().get_string("key"));
     if (key && key->starts_with(base))
-      read.emplace_back(key->substr(base.size()), version_of(found->front()));
+      read.emplace_back(key->substr(base.size()), version_of(found.front()));
   }
   std::vector<std::pair<std::string, dcs::Version>> written;
   for (const auto& [key, value, binding] : folded(transaction)) {
@@ -296,25 +295,21 @@ Result<WatchMessage> parse_watch(std::string_view line, std::string_view base) {
   out.canceled = result->get_bool("canceled");
   out.compact_revision = number(*result, "compact_revision");
   out.reason = result->get_string("cancel_reason");
-  const auto* events = result->find("events");
-  if (const auto* list = events != nullptr ? events->as_array() : nullptr) {
-    for (const auto& event : *list)
-      if (const auto* kv = event.find("kv"))
-        out.newest = std::max(out.newest, number(*kv, "mod_revision"));
-    // More events up to the header's revision can follow a fragment, or a watch that catches up.
-    if (out.newest == out.header.revision && !result->get_bool("fragment"))
-      out.writes = writes_in(*list, base);
-    // An event is a change even if its revision can't be read. So use at least the revision in the
-    // header.
-    if (!list->empty()) out.newest = std::max(out.newest, out.header.revision);
-  }
+  const auto& events = json::items_of(result->find("events"));
+  for (const auto& event : events)
+    if (const auto* kv = event.find("kv"))
+      out.newest = std::max(out.newest, number(*kv, "mod_revision"));
+  // More events up to the header's revision can follow a fragment, or a watch that catches up.
+  if (out.newest == out.header.revision && !result->get_bool("fragment"))
+    out.writes = writes_in(events, base);
+  // An event is a change even if its revision can't be read. So use at least the revision in the
+  // header.
+  if (!events.empty()) out.newest = std::max(out.newest, out.header.revision);
   return out;
 }
 
 Result<ServerVersion> parse_version(std::string_view body) {
-  const auto document = json::parse(body);
-  const std::string text =
-      document.has_value() ? document->get_string("etcdserver") : std::string();
+  const std::string text = json::parse_or_null(body).get_string("etcdserver");
   ServerVersion out;
   const auto* end = text.data() + text.size();
   const auto major = std::from_chars(text.data(), end, out.major);
@@ -333,16 +328,14 @@ Result<ServerVersion> parse_version(std::string_view body) {
 
 namespace {
 
-std::vector<MemberInfo> members_in(const json::Array* list, std::string_view id_name) {
+std::vector<MemberInfo> members_in(const json::Value* list, std::string_view id_name) {
   std::vector<MemberInfo> out;
-  for (std::size_t i = 0; list != nullptr && i < list->size(); ++i) {
+  for (const auto& item : json::items_of(list)) {
     MemberInfo member;
-    member.id = number((*list)[i], id_name);
-    member.learner = (*list)[i].get_bool("isLearner");
-    const auto* urls = (*list)[i].find("clientURLs");
-    const auto* texts = urls != nullptr ? urls->as_array() : nullptr;
-    for (std::size_t k = 0; texts != nullptr && k < texts->size(); ++k)
-      if (const auto* text = (*texts)[k].as_string()) member.client_urls.push_back(*text);
+    member.id = number(item, id_name);
+    member.learner = item.get_bool("isLearner");
+    for (const auto& url : json::items_of(item.find("clientURLs")))
+      if (const auto* text = url.as_string()) member.client_urls.push_back(*text);
     // A member that was added but has not started yet has no client URL.
     if (!member.client_urls.empty()) out.push_back(std::move(member));
   }
@@ -352,22 +345,19 @@ std::vector<MemberInfo> members_in(const json::Array* list, std::string_view id_
 }  // namespace
 
 std::vector<MemberInfo> parse_members(const json::Value& answer) {
-  const auto* members = answer.find("members");
-  return members_in(members != nullptr ? members->as_array() : nullptr, "ID");
+  return members_in(answer.find("members"), "ID");
 }
 
 std::vector<MemberInfo> parse_peer_members(std::string_view body) {
   const auto document = json::parse(body);
-  if (document.has_error()) return {};
-  return members_in(document->as_array(), "id");
+  return members_in(document ? &*document : nullptr, "id");
 }
 
 MemberInfo parse_status(std::string_view body) {
+  const auto document = json::parse_or_null(body);
   MemberInfo out;
-  const auto document = json::parse(body);
-  if (document.has_error()) return out;
-  if (const auto* header = document->find("header")) out.id = number(*header, "member_id");
-  out.learner = document->get_bool("isLearner");
+  out.id = header_of(document).member_id;
+  out.learner = document.get_bool("isLearner");
   return out;
 }
 

@@ -11,6 +11,7 @@
 #include "config/yaml.hpp"
 #include "core/base64.hpp"
 #include "files.hpp"
+#include "model/json_parts.hpp"
 #include "os/account.hpp"
 
 namespace spilo::kubernetes {
@@ -57,9 +58,7 @@ class Kubeconfig {
   // `kind` is "context", "cluster" or "user".
   Result<Named> find(const std::string& kind, const std::string& name) const {
     for (const auto& file : files_) {
-      const auto* list = file.settings.find(kind + "s");
-      if (list == nullptr || !list->is_array()) continue;
-      for (const auto& item : *list->as_array()) {
+      for (const auto& item : json::items_of(file.settings.find(kind + "s"))) {
         if (item.get_string("name") != name) continue;
         const auto* settings = item.find(kind);
         return Named{settings != nullptr ? *settings : json::Value(), file.directory};
@@ -101,11 +100,10 @@ Result<void> read_plugin(const json::Value& exec,
   if (command.empty()) return unusable("exec has no command");
   const bool in_path = command.find('/') == std::string::npos;
   out.command.push_back(in_path ? command : (user.directory / command).string());
-  if (const auto* args = exec.find("args"); args != nullptr && args->is_array())
-    for (const auto& one : *args->as_array()) out.command.push_back(one.scalar_text());
-  if (const auto* env = exec.find("env"); env != nullptr && env->is_array())
-    for (const auto& one : *env->as_array())
-      out.environment[one.get_string("name")] = one.get_string("value");
+  for (const auto& one : json::items_of(exec.find("args")))
+    out.command.push_back(one.scalar_text());
+  for (const auto& one : json::items_of(exec.find("env")))
+    out.environment[one.get_string("name")] = one.get_string("value");
   out.install_hint = exec.get_string("installHint");
   auto spec = json::Value::object().set("interactive", false);
   if (exec.get_bool("provideClusterInfo")) spec.set("cluster", cluster.settings);

@@ -79,8 +79,7 @@ std::string fingerprint(const Annotations& part) {
 void take_over_key(const Objects& objects, const Shown& shown, State& draft) {
   const auto& object = objects.at[shown.place];
   if (!object.exists()) return;
-  const auto parsed = json::parse(value_of(object.annotations, copy_annotation));
-  const auto written = parsed ? *parsed : json::Value();
+  const auto written = json::parse_or_null(value_of(object.annotations, copy_annotation));
   const auto id = shown.place == lock_place ? "" : written.get_string("id", object.uid) + " ";
   // The last agreement is a takeover since libspilo's last write of the object, or else that write.
   // A new lock object takes over everything: the copies are then all that is left of the cluster.
@@ -163,8 +162,7 @@ void show_lock(const State& before, const State& draft, WallTime now, Annotation
 
 Annotations texts_in(const json::Value* object) {
   Annotations out;
-  if (object != nullptr && object->is_object())
-    for (const auto& [name, value] : *object->as_object()) out[name] = value.scalar_text();
+  for (const auto& [name, value] : json::members_of(object)) out[name] = value.scalar_text();
   return out;
 }
 

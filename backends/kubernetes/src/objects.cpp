@@ -14,10 +14,8 @@ namespace {
 
 // An answer has only the metadata of an object, but these name the fields that each client has set.
 bool has_data(const json::Value& object) {
-  const auto* managers = object.find_path("metadata.managedFields");
-  if (managers == nullptr || !managers->is_array()) return false;
-
-  return std::ranges::any_of(*managers->as_array(), [](const json::Value& manager) {
+  const auto& managers = json::items_of(object.find_path("metadata.managedFields"));
+  return std::ranges::any_of(managers, [](const json::Value& manager) {
     return manager.find_path("fieldsV1.f:data") != nullptr ||
            manager.find_path("fieldsV1.f:binaryData") != nullptr;
   });
@@ -82,8 +80,7 @@ Async<Known> KubernetesStore::Impl::list(TimePoint deadline) {
     auto objects = std::make_shared<Objects>();
     objects->position = number_in(object_in(*answer).version);
     std::vector<Object> found;
-    if (const auto* items = answer->find("items"); items != nullptr && items->is_array())
-      for (const auto& item : *items->as_array()) found.push_back(object_in(item));
+    for (const auto& item : json::items_of(answer->find("items"))) found.push_back(object_in(item));
     // An object that lacks our labels can still hold the lock. The next write adds them.
     const auto lock_name = name_of(lock_place, options.scope.str(), options.use_endpoints);
     if (std::ranges::count(found, lock_name, &Object::name) == 0) {

@@ -52,8 +52,7 @@ Async<void> KubernetesStore::Impl::list_pods(dcs::Freshness freshness, TimePoint
   const auto answer = co_await api.get(path, deadline);
   if (!answer) co_return answer.error();
   pods.clear();
-  if (const auto* items = answer->find("items"); items != nullptr && items->is_array())
-    for (const auto& item : *items->as_array()) pods.push_back(object_in(item));
+  for (const auto& item : json::items_of(answer->find("items"))) pods.push_back(object_in(item));
   list_pods_at = clock.now() + pods_period;
   co_return Result<void>();
 }

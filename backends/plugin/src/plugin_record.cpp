@@ -24,7 +24,7 @@ std::shared_ptr<const Driver> driver_of(const config::AddedStore& store,
   auto driver = std::make_shared<Driver>();
   driver->name = store.name;
   driver->functions = *store.plugin;
-  for (const auto& [name, value] : record::members_of(&settings)) {
+  for (const auto& [name, value] : json::members_of(&settings)) {
     if (value.is_null()) continue;
     const bool is_nested = value.is_array() || value.is_object();
     driver->settings.emplace_back(name, is_nested ? json::dump(value) : value.scalar_text());

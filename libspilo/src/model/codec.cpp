@@ -9,16 +9,11 @@
 #include "core/comma_list.hpp"
 #include "core/percent_encoding.hpp"
 #include "fitness.hpp"
+#include "model/json_parts.hpp"
 #include "wal_padding.hpp"
 
 namespace spilo::codec {
 namespace {
-
-// Parses JSON. Invalid text becomes null, so all fields that are read from it count as missing.
-json::Value tolerant(std::string_view text) {
-  auto parsed = json::parse(text);
-  return parsed ? std::move(*parsed) : json::Value();
-}
 
 // A version is stored as "ERA/COUNT". Returns zero for any other text.
 dcs::Version version_of(std::string_view text) {
@@ -75,11 +70,19 @@ std::optional<HistoryLine> history_line(const json::Value& row) {
   return out;
 }
 
+// `Number` is a WAL position or a timeline.
+template <class Number>
+json::Value dump_numbers(const std::map<std::string, Number>& numbers) {
+  auto out = json::Value::object();
+  for (const auto& [name, value] : numbers) out.set(name, number(value));
+  return out;
+}
+
 // Returns the value of a nested document. On Kubernetes such a document is stored as text, so parse
 // that text.
 json::Value unwrapped(const json::Value* value) {
   if (value == nullptr) return {};
-  if (const auto* text = value->as_string()) return tolerant(*text);
+  if (const auto* text = value->as_string()) return json::parse_or_null(*text);
   return *value;
 }
 
@@ -91,7 +94,7 @@ std::string dump_version(dcs::Version version) {
 
 Member parse_member(NodeName name, std::string_view text) {
   if (text.starts_with("postgres")) return legacy_member(std::move(name), text);
-  const auto data = tolerant(text);
+  const auto data = json::parse_or_null(text);
   Member out;
   out.name = std::move(name);
   out.conn_url = data.get_string("conn_url");
@@ -135,9 +138,8 @@ Member parse_member(NodeName name, std::string_view text) {
   out.pending_version = data.get_string("pending_version");
   out.unfit = lacks_in(data.find("unfit"));
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
-  if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
-    for (const auto& other : *reaches->as_array())
-      if (const auto* reached = other.as_string()) out.reaches.emplace_back(*reached);
+  for (const auto& other : json::items_of(data.find("reaches")))
+    if (const auto* reached = other.as_string()) out.reaches.emplace_back(*reached);
   out.outside_end = lsn_of(data.find("outside_lsn"));
   if (const auto* tags = data.find("tags")) out.tags = parse_tags(*tags);
   return out;
@@ -245,25 +247,22 @@ std::string dump_failover(const FailoverRequest& request) {
 }
 
 SyncState parse_sync(std::string_view text) {
-  const auto data = tolerant(text);
+  const auto data = json::parse_or_null(text);
   SyncState out;
   out.restored = data.get_bool("restored");
   out.leader = NodeName(data.get_string("leader"));
   if (out.leader.empty()) return out;
   if (const auto* standbys = data.find("sync_standby")) {
     if (const auto* list = standbys->as_string()) out.voters = names_of(*list);
-    if (const auto* list = standbys->as_array()) {
-      for (const auto& item : *list)
-        if (const auto* name = item.as_string(); name && !name->empty())
-          out.voters.emplace_back(*name);
-    }
+    for (const auto& item : json::items_of(standbys))
+      if (const auto* name = item.as_string(); name && !name->empty())
+        out.voters.emplace_back(*name);
   }
   const auto quorum = integer(data.find("quorum")).value_or(0);
   out.quorum = static_cast<int>(std::clamp<std::int64_t>(quorum, 0, 1'000'000));
-  if (const auto* homes = data.find("homes"); homes != nullptr && homes->is_object())
-    for (const auto& [name, home] : *homes->as_object())
-      if (const auto* data_of_node = home.as_string(); data_of_node && !data_of_node->empty())
-        out.homes[NodeName(name)] = *data_of_node;
+  for (const auto& [name, home] : json::members_of(data.find("homes")))
+    if (const auto* data_of_node = home.as_string(); data_of_node && !data_of_node->empty())
+      out.homes[NodeName(name)] = *data_of_node;
   out.replayed = replayed_in(data);
   out.gated = data.get_bool("gated");
   return out;
@@ -291,7 +290,7 @@ std::string dump_sync(const SyncState& sync) {
 }
 
 std::optional<std::vector<HistoryLine>> parse_history(std::string_view text) {
-  const auto data = tolerant(text);
+  const auto data = json::parse_or_null(text);
   const auto* rows = data.as_array();
   if (rows == nullptr) return {};
   std::vector<HistoryLine> out;
@@ -317,7 +316,7 @@ std::string dump_history(const std::vector<HistoryLine>& lines) {
 
 ClusterStatus parse_status(std::string_view text) {
   ClusterStatus out;
-  const auto data = tolerant(text);
+  const auto data = json::parse_or_null(text);
   if (!data.is_object()) {
     out.optime = lsn_of(&data);
     return out;
@@ -325,71 +324,50 @@ ClusterStatus parse_status(std::string_view text) {
   out.optime = lsn_of(data.find("optime"));
   out.padding = padding_in(data);
   const auto slots = unwrapped(data.find("slots"));
-  if (const auto* items = slots.as_object()) {
-    for (const auto& [name, position] : *items)
-      if (const auto lsn = lsn_of(&position); lsn != Lsn{}) out.slots[name] = lsn;
-  }
+  for (const auto& [name, position] : json::members_of(&slots))
+    if (const auto lsn = lsn_of(&position); lsn != Lsn{}) out.slots[name] = lsn;
   const auto retained = unwrapped(data.find("retain_slots"));
-  if (const auto* items = retained.as_array()) {
-    for (const auto& item : *items)
-      if (const auto* name = item.as_string(); name && !name->empty())
-        out.retain_slots.push_back(*name);
-  }
+  for (const auto& item : json::items_of(&retained))
+    if (const auto* name = item.as_string(); name && !name->empty())
+      out.retain_slots.push_back(*name);
   for (auto [key, list] : {std::pair("two_phase_slots", &out.two_phase_slots),
                            std::pair("failover_slots", &out.failover_slots)})
-    if (const auto* names = data.find(key); names != nullptr && names->as_array())
-      for (const auto& name : *names->as_array()) list->push_back(name.scalar_text());
-  if (const auto* restarts = data.find("slot_restarts"); restarts && restarts->is_object())
-    for (const auto& [name, position] : *restarts->as_object())
-      out.slot_restarts[name] = lsn_of(&position);
-  if (const auto* unlisted = data.find("unlisted_slots"); unlisted && unlisted->is_object())
-    for (const auto& [name, about] : *unlisted->as_object())
-      if (is_slot_name(name))
-        out.unlisted_slots.push_back({.name = name,
-                                      .database = about.get_string("database"),
-                                      .plugin = about.get_string("plugin"),
-                                      .unlisted = true});
+    for (const auto& name : json::items_of(data.find(key))) list->push_back(name.scalar_text());
+  for (const auto& [name, position] : json::members_of(data.find("slot_restarts")))
+    out.slot_restarts[name] = lsn_of(&position);
+  for (const auto& [name, about] : json::members_of(data.find("unlisted_slots")))
+    if (is_slot_name(name))
+      out.unlisted_slots.push_back({.name = name,
+                                    .database = about.get_string("database"),
+                                    .plugin = about.get_string("plugin"),
+                                    .unlisted = true});
   std::ranges::sort(out.unlisted_slots, {}, &LogicalSlot::name);
   out.replayed = replayed_in(data);
   out.paused = NodeName(data.get_string("paused"));
   out.zone = data.get_string("current_site");
   out.timeline = timeline_of(data.find("timeline"));
-  if (const auto* lost = data.find("lost_slots"); lost != nullptr && lost->is_object())
-    for (const auto& [name, timeline] : *lost->as_object())
-      out.lost_slots[name] = timeline_of(&timeline);
+  for (const auto& [name, timeline] : json::members_of(data.find("lost_slots")))
+    out.lost_slots[name] = timeline_of(&timeline);
   return out;
 }
 
 std::string dump_status(const ClusterStatus& status) {
   auto out = json::Value::object();
   out.set("optime", number(status.optime));
-  if (!status.slots.empty()) {
-    auto slots = json::Value::object();
-    for (const auto& [name, lsn] : status.slots) slots.set(name, number(lsn));
-    out.set("slots", std::move(slots));
-  }
+  if (!status.slots.empty()) out.set("slots", dump_numbers(status.slots));
   if (!status.retain_slots.empty()) {
     auto names = status.retain_slots;
     std::ranges::sort(names);
-    auto list = json::Value::array();
-    for (auto& name : names) list.push(std::move(name));
-    out.set("retain_slots", std::move(list));
+    out.set("retain_slots", json::Array(names.begin(), names.end()));
   }
   if (!status.replayed.empty()) out.set("replayed", dump_positions(status.replayed));
   if (!status.paused.empty()) out.set("paused", status.paused.str());
   if (!status.zone.empty()) out.set("current_site", status.zone);
   if (status.timeline != TimelineId{}) out.set("timeline", number(status.timeline));
   for (const auto& [key, names] : {std::pair("two_phase_slots", &status.two_phase_slots),
-                                   std::pair("failover_slots", &status.failover_slots)}) {
-    auto list = json::Value::array();
-    for (auto name : *names) list.push(std::move(name));
-    if (!names->empty()) out.set(key, std::move(list));
-  }
-  if (!status.slot_restarts.empty()) {
-    auto restarts = json::Value::object();
-    for (const auto& [name, position] : status.slot_restarts) restarts.set(name, number(position));
-    out.set("slot_restarts", std::move(restarts));
-  }
+                                   std::pair("failover_slots", &status.failover_slots)})
+    if (!names->empty()) out.set(key, json::Array(names->begin(), names->end()));
+  if (!status.slot_restarts.empty()) out.set("slot_restarts", dump_numbers(status.slot_restarts));
   if (!status.unlisted_slots.empty()) {
     auto unlisted = json::Value::object();
     for (const auto& slot : status.unlisted_slots)
@@ -397,17 +375,13 @@ std::string dump_status(const ClusterStatus& status) {
                    json::Value::object().set("database", slot.database).set("plugin", slot.plugin));
     out.set("unlisted_slots", std::move(unlisted));
   }
-  if (!status.lost_slots.empty()) {
-    auto lost = json::Value::object();
-    for (const auto& [name, timeline] : status.lost_slots) lost.set(name, number(timeline));
-    out.set("lost_slots", std::move(lost));
-  }
+  if (!status.lost_slots.empty()) out.set("lost_slots", dump_numbers(status.lost_slots));
   add_padding(out, status.padding);
   return json::dump(out);
 }
 
 std::optional<std::map<NodeName, std::string>> parse_failsafe(std::string_view text) {
-  const auto data = tolerant(text);
+  const auto data = json::parse_or_null(text);
   const auto* members = data.as_object();
   if (members == nullptr) return {};
   std::map<NodeName, std::string> out;
@@ -425,7 +399,7 @@ std::string dump_failsafe(const std::map<NodeName, std::string>& members) {
 }
 
 Term parse_term(std::string_view text) {
-  const auto data = tolerant(text);
+  const auto data = json::parse_or_null(text);
   Term out;
   const auto counted = integer(data.find("number")).value_or(0);
   out.number = counted > 0 ? static_cast<std::uint64_t>(counted) : 0;
@@ -493,25 +467,20 @@ std::string dump_term(const Term& term) {
 }
 
 std::vector<LogPosition> parse_losses(std::string_view text) {
-  const auto data = tolerant(text);
+  const auto data = json::parse_or_null(text);
   std::vector<LogPosition> out;
-  if (const auto* rows = data.as_array())
-    for (const auto& row : *rows) {
-      const auto* pair = row.as_array();
-      if (pair == nullptr || pair->size() < 2) continue;
-      const LogPosition at{timeline_of(&pair->at(0)), lsn_of(&pair->at(1))};
-      if (at.timeline != TimelineId{}) out.push_back(at);
-    }
+  for (const auto& row : json::items_of(&data)) {
+    const auto* pair = row.as_array();
+    if (pair == nullptr || pair->size() < 2) continue;
+    const LogPosition at{timeline_of(&pair->at(0)), lsn_of(&pair->at(1))};
+    if (at.timeline != TimelineId{}) out.push_back(at);
+  }
   return out;
 }
 
 std::string dump_losses(const std::vector<LogPosition>& losses) {
   auto out = json::Value::array();
-  for (const auto& at : losses) {
-    auto row = json::Value::array();
-    row.push(number(at.timeline)).push(number(at.lsn));
-    out.push(std::move(row));
-  }
+  for (const auto& at : losses) out.push(json::Array{number(at.timeline), number(at.lsn)});
   return json::dump(out);
 }
 

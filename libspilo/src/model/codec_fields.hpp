@@ -4,13 +4,14 @@
 #include <charconv>
 #include <limits>
 
+#include "core/trimmed.hpp"
 #include "model/codec.hpp"
+#include "model/json_parts.hpp"
 
 namespace spilo::codec {
 
 inline std::optional<std::int64_t> digits(std::string_view text) {
-  while (!text.empty() && (text.front() == ' ' || text.front() == '\n')) text.remove_prefix(1);
-  while (!text.empty() && (text.back() == ' ' || text.back() == '\n')) text.remove_suffix(1);
+  text = trimmed(text, " \n");
   std::int64_t number = 0;
   const auto* end = text.data() + text.size();
   const auto [stop, failure] = std::from_chars(text.data(), end, number);
@@ -28,8 +29,7 @@ inline std::optional<std::int64_t> integer(const json::Value* value) {
 }
 
 inline bool empty_object(const json::Value& value) {
-  const auto* object = value.as_object();
-  return object == nullptr || object->empty();
+  return json::members_of(&value).empty();
 }
 
 inline Lsn lsn_of(const json::Value* value) {
@@ -53,9 +53,8 @@ inline json::Value number(TimelineId timeline) {
 
 inline std::map<NodeName, Lsn> replayed_in(const json::Value& object) {
   std::map<NodeName, Lsn> out;
-  if (const auto* replayed = object.find("replayed"); replayed != nullptr && replayed->is_object())
-    for (const auto& [name, position] : *replayed->as_object())
-      if (const auto lsn = lsn_of(&position); lsn != Lsn{}) out[NodeName(name)] = lsn;
+  for (const auto& [name, position] : json::members_of(object.find("replayed")))
+    if (const auto lsn = lsn_of(&position); lsn != Lsn{}) out[NodeName(name)] = lsn;
   return out;
 }
 

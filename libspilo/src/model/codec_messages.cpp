@@ -48,11 +48,9 @@ FailsafeQuestion parse_failsafe_question(const json::Value& body) {
   out.padding = padding_in(body);
   out.term =
       static_cast<std::uint64_t>(std::max<std::int64_t>(0, body.get_int("term").value_or(0)));
-  const auto* slots = body.find("slots");
-  if (slots != nullptr && slots->is_object())
-    for (const auto& [name, position] : *slots->as_object())
-      if (const auto at = position.as_int(); at && *at > 0)
-        out.slots[name] = Lsn{static_cast<std::uint64_t>(*at)};
+  for (const auto& [name, position] : json::members_of(body.find("slots")))
+    if (const auto at = position.as_int(); at && *at > 0)
+      out.slots[name] = Lsn{static_cast<std::uint64_t>(*at)};
   return out;
 }
 

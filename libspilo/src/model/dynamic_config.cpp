@@ -7,6 +7,7 @@
 #include "core/comma_list.hpp"
 #include "logical_consumers.hpp"
 #include "model/codec.hpp"
+#include "model/json_parts.hpp"
 #include "model/postgresql_section.hpp"
 #include "model/replication_defaults.hpp"
 #include "model/spelling.hpp"
@@ -91,10 +92,7 @@ std::optional<StandbyCluster> standby_cluster_of(const json::Value& document) {
 }
 
 void read_permanent_slots(const json::Value& document, DynamicConfig& out) {
-  const auto* section = present(document, section_of_slots(document));
-  const auto* slots = section == nullptr ? nullptr : section->as_object();
-  if (slots == nullptr) return;
-  for (const auto& [name, written] : *slots) {
+  for (const auto& [name, written] : json::members_of(document.find(section_of_slots(document)))) {
     if (!codec::is_slot_name(name)) continue;
     const auto about = parse_object(written);
     const LogicalSlot logical{.name = name,
@@ -112,10 +110,7 @@ void read_permanent_slots(const json::Value& document, DynamicConfig& out) {
 }
 
 void read_ignored_slots(const json::Value& document, DynamicConfig& out) {
-  const auto* list = present(document, "ignore_slots");
-  const auto* matchers = list == nullptr ? nullptr : list->as_array();
-  if (matchers == nullptr) return;
-  for (const auto& matcher : *matchers) {
+  for (const auto& matcher : json::items_of(document.find("ignore_slots"))) {
     if (matcher.is_object() && matcher.get_string("type", "logical") == "logical")
       out.ignored_logical_slots.push_back({.name = matcher.get_string("name"),
                                            .database = matcher.get_string("database"),
@@ -140,9 +135,8 @@ std::vector<std::string> preferred_sites_of(const json::Value& document) {
   if (value->is_string() || value->is_int()) return split_list(value->scalar_text());
 
   std::vector<std::string> out;
-  if (const auto* items = value->as_array())
-    for (const auto& item : *items)
-      if (item.is_int() || (item.is_string() && is_set(item))) out.push_back(item.scalar_text());
+  for (const auto& item : json::items_of(value))
+    if (item.is_int() || (item.is_string() && is_set(item))) out.push_back(item.scalar_text());
   return out;
 }
 

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "model/codec.hpp"
+#include "model/json_parts.hpp"
 #include "model/logical_consumers.hpp"
 #include "model/node_view.hpp"
 #include "spilo/core/json.hpp"
@@ -57,17 +58,14 @@ inline std::string list_of_lacks(const std::vector<std::string>& lacks) {
 }
 
 inline json::Value lacks_json(const std::vector<std::string>& lacks) {
-  auto out = json::Value::array();
-  for (const auto& lack : lacks) out.push(lack);
-  return out;
+  return json::Array(lacks.begin(), lacks.end());
 }
 
 // `list`: null, or the result of lacks_json().
 inline std::vector<std::string> lacks_in(const json::Value* list) {
   std::vector<std::string> out;
-  if (list != nullptr && list->is_array())
-    for (const auto& lack : *list->as_array())
-      if (lack.is_string()) out.push_back(*lack.as_string());
+  for (const auto& lack : json::items_of(list))
+    if (lack.is_string()) out.push_back(*lack.as_string());
   return out;
 }
 

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <array>
 
+#include "core/comma_list.hpp"
+#include "model/json_parts.hpp"
 #include "model/written_values.hpp"
 
 namespace spilo {
@@ -18,18 +20,11 @@ void add_object(const json::Value& object, CommandOptions& out) {
 // Reads a list of names. It can also be written as one text with commas.
 std::vector<std::string> listed_names(const json::Value* value) {
   std::vector<std::string> out;
-  if (value == nullptr) return out;
-  if (const auto* items = value->as_array())
-    for (const auto& item : *items)
-      if (const auto* text = item.as_string()) out.push_back(*text);
-  const auto* text = value->as_string();
-  for (std::size_t at = 0; text != nullptr && at < text->size();) {
-    const auto end = std::min(text->find(',', at), text->size());
-    auto name = text->substr(at, end - at);
-    std::erase(name, ' ');
-    if (!name.empty()) out.push_back(std::move(name));
-    at = end + 1;
-  }
+  for (const auto& item : json::items_of(value))
+    if (const auto* text = item.as_string()) out.push_back(*text);
+  if (value == nullptr || !value->is_string()) return out;
+  out = split_list(*value->as_string());
+  for (auto& name : out) std::erase(name, ' ');
   return out;
 }
 
@@ -54,15 +49,13 @@ json::Value method_section(const json::Value* written) {
 CommandOptions parse_command_options(const json::Value& value) {
   CommandOptions out;
   if (value.is_object()) add_object(value, out);
-  if (const auto* items = value.as_array()) {
-    for (const auto& item : *items) {
-      if (item.is_object()) add_object(item, out);
-      const auto* name = item.as_string();
-      if (name == nullptr || name->empty()) continue;
-      const auto equals = name->find('=');
-      out.emplace_back(name->substr(0, equals),
-                       equals == std::string::npos ? "" : name->substr(equals + 1));
-    }
+  for (const auto& item : json::items_of(&value)) {
+    if (item.is_object()) add_object(item, out);
+    const auto* name = item.as_string();
+    if (name == nullptr || name->empty()) continue;
+    const auto equals = name->find('=');
+    out.emplace_back(name->substr(0, equals),
+                     equals == std::string::npos ? "" : name->substr(equals + 1));
   }
   for (auto& [name, setting] : out) name.erase(0, name.find_first_not_of('-'));
   return out;
@@ -114,9 +107,8 @@ std::vector<DirectoryMethod> parse_replica_methods(const json::Value& section) {
 std::map<std::string, std::string> parse_callbacks(const json::Value& value) {
   std::map<std::string, std::string> out;
   const auto callbacks = parse_object(value);
-  if (const auto* members = callbacks.as_object())
-    for (const auto& [name, written] : *members)
-      if (auto command = parse_command(written); !command.empty()) out[name] = std::move(command);
+  for (const auto& [name, written] : json::members_of(&callbacks))
+    if (auto command = parse_command(written); !command.empty()) out[name] = std::move(command);
   return out;
 }
 

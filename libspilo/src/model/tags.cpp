@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "known_tags.hpp"
+#include "model/json_parts.hpp"
 #include "model/written_values.hpp"
 
 namespace spilo {
@@ -71,10 +72,7 @@ Tags parse_tags(const json::Value& object) {
 
 json::Value published_tags(const Tags& tags) {
   json::Value out = json::Value::object();
-  const auto* all = tags.all.as_object();
-  if (all == nullptr) return out;
-
-  for (const auto& [name, value] : *all)
+  for (const auto& [name, value] : json::members_of(&tags.all))
     if (is_published_tag(tags.all, name, value)) out.as_object()->emplace_back(name, value);
   return out;
 }

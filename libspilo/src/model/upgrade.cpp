@@ -6,6 +6,7 @@
 #include <array>
 
 #include "codec_fields.hpp"
+#include "model/json_parts.hpp"
 #include "replication_defaults.hpp"
 #include "zones.hpp"
 
@@ -34,15 +35,9 @@ constexpr std::array<PhaseWords, 14> phase_words = {{
 }};
 constexpr std::array<std::string_view, 4> data_words = {"pending", "linked", "copied", "kept"};
 
-const json::Array& items_in(const json::Value& object, std::string_view key) {
-  static const json::Array none;
-  const auto* list = object.find(key);
-  return list != nullptr && list->is_array() ? *list->as_array() : none;
-}
-
 std::vector<std::string> texts_in(const json::Value& object, std::string_view key) {
   std::vector<std::string> out;
-  for (const auto& item : items_in(object, key)) out.push_back(item.scalar_text());
+  for (const auto& item : json::items_of(object.find(key))) out.push_back(item.scalar_text());
   return out;
 }
 
@@ -146,7 +141,7 @@ bool Record::keeps(const NodeName& member) const {
 
 Record parse_record(const json::Value& value) {
   Record out;
-  for (const auto& step : items_in(value, "steps")) {
+  for (const auto& step : json::items_of(value.find("steps"))) {
     const auto words = std::ranges::find(phase_words, step.get_string("phase"), &PhaseWords::name);
     if (words == phase_words.end()) return {};
     out.steps.push_back({static_cast<Phase>(words - phase_words.begin()),
@@ -161,9 +156,8 @@ Record parse_record(const json::Value& value) {
   if (value.get_bool("spare_ddl")) out.spares = Spares::ddl;
   if (value.get_bool("no_terminate")) out.spares = Spares::all;
   out.leader = NodeName(value.get_string("leader"));
-  if (const auto* members = value.find("members"); members != nullptr && members->is_object())
-    for (const auto& [name, report] : *members->as_object())
-      out.members[NodeName(name)] = parse_report(report);
+  for (const auto& [name, report] : json::members_of(value.find("members")))
+    out.members[NodeName(name)] = parse_report(report);
   out.reason = value.get_string("reason");
   out.slots = texts_in(value, "slots");
   out.grant = static_cast<std::uint64_t>(number("grant"));

@@ -13,6 +13,7 @@
 #include "model/codec.hpp"
 #include "model/dynamic_config.hpp"
 #include "model/hidden_value.hpp"
+#include "model/json_parts.hpp"
 #include "model/postgresql_keys.hpp"
 #include "model/postgresql_section.hpp"
 #include "model/setting_places.hpp"
@@ -365,10 +366,9 @@ constexpr int levels_max = 32;  // as json::parse()
 
 int levels_of(const json::Value& value) {
   int below = 0;
-  if (const auto* items = value.as_array())
-    for (const auto& item : *items) below = std::max(below, levels_of(item));
-  if (const auto* members = value.as_object())
-    for (const auto& member : *members) below = std::max(below, levels_of(member.second));
+  for (const auto& item : json::items_of(&value)) below = std::max(below, levels_of(item));
+  for (const auto& member : json::members_of(&value))
+    below = std::max(below, levels_of(member.second));
   return value.is_array() || value.is_object() ? below + 1 : 0;
 }
 
@@ -377,19 +377,17 @@ void check_hidden(Checker& check, const std::string& path, const json::Value& va
   const auto is_hidden = [](const json::Value& one) {
     return one.is_string() && one.as_string()->find(hidden_value) != std::string::npos;
   };
-  const auto* items = value.as_array();
-  if (is_hidden(value) || (items != nullptr && std::ranges::any_of(*items, is_hidden)))
+  const auto& items = json::items_of(&value);
+  if (is_hidden(value) || std::ranges::any_of(items, is_hidden))
     return check.say(path,
                      fmt::format("has {}, which stands for a value that the client may not see. "
                                  "Read the configuration with a login, or leave this key out of a "
                                  "patch",
                                  hidden_value));
 
-  if (items != nullptr)
-    for (const auto& item : *items) check_hidden(check, path, item);
-  if (const auto* members = value.as_object())
-    for (const auto& [key, child] : *members)
-      check_hidden(check, path.empty() ? key : path + "." + key, child);
+  for (const auto& item : items) check_hidden(check, path, item);
+  for (const auto& [key, child] : json::members_of(&value))
+    check_hidden(check, path.empty() ? key : path + "." + key, child);
 }
 
 Checker checked(const json::Value& document) {
@@ -424,10 +422,7 @@ Checker checked(const json::Value& document) {
 void add_unused(const json::Value& document,
                 const std::string& section,
                 std::vector<Violation>& out) {
-  const auto* parameters = document.find_path(section);
-  const auto* members = parameters == nullptr ? nullptr : parameters->as_object();
-  if (members == nullptr) return;
-  for (const auto& [name, value] : *members) {
+  for (const auto& [name, value] : json::members_of(document.find_path(section))) {
     const auto* own = node_parameter(lower_case(name));
     if (value.is_null() || (own == nullptr && is_parameter_name(name))) continue;
     out.push_back(
@@ -441,9 +436,7 @@ void add_unused(const json::Value& document,
 std::string weak_commit_level(const json::Value& document) {
   std::string level;
   for (const char* section : {"postgresql.parameters", "postgresql.parameters_primary"}) {
-    const auto* parameters = document.find_path(section);
-    if (parameters == nullptr || !parameters->is_object()) continue;
-    for (const auto& [name, value] : *parameters->as_object())
+    for (const auto& [name, value] : json::members_of(document.find_path(section)))
       if (lower_case(name) == "synchronous_commit" && !value.is_null())
         level = parse_switch(value) == false ? "off" : lower_case(value.scalar_text());
   }
@@ -464,10 +457,9 @@ std::vector<Violation> adjusted_settings(const json::Value& document) {
   auto out = checked(document).take_adjusted();
   // Tags have an effect only in a node's own file. Report only the names of known settings here,
   // because some operators keep their own notes under `tags`.
-  if (const auto* tags = document.find("tags"); tags != nullptr && tags->is_object())
-    for (const auto& [name, value] : *tags->as_object())
-      if (auto place = right_place(name, Document::cluster); !place.empty() && !value.is_null())
-        out.push_back({"tags." + name, std::move(place), true});
+  for (const auto& [name, value] : json::members_of(document.find("tags")))
+    if (auto place = right_place(name, Document::cluster); !place.empty() && !value.is_null())
+      out.push_back({"tags." + name, std::move(place), true});
   for (const char* role : {"", "_primary", "_replica", "_standby_leader"})
     add_unused(document, fmt::format("postgresql.parameters{}", role), out);
   const auto level = weak_commit_level(document);

@@ -26,13 +26,9 @@ Lsn wal_before(Lsn end, std::uint64_t bytes, const WalPadding& padding) noexcept
 }
 
 WalPadding padding_in(const json::Value& object) {
-  const auto* field = object.find("padding");
-  const auto* ranges = field != nullptr ? field->as_array() : nullptr;
-  if (ranges == nullptr) return {};
-
   WalPadding out;
   Lsn last{};
-  for (const auto& range : *ranges) {
+  for (const auto& range : json::items_of(object.find("padding"))) {
     const auto* ends = range.as_array();
     if (ends == nullptr || ends->size() != 2) continue;
     const auto begin = codec::lsn_of(&ends->front());
@@ -46,12 +42,8 @@ void add_padding(json::Value& object, const WalPadding& padding) {
   if (padding.empty()) return;
 
   auto ranges = json::Value::array();
-  for (const auto& [begin, end] : padding) {
-    auto range = json::Value::array();
-    range.push(codec::number(begin));
-    range.push(codec::number(end));
-    ranges.push(std::move(range));
-  }
+  for (const auto& [begin, end] : padding)
+    ranges.push(json::Array{codec::number(begin), codec::number(end)});
   object.set("padding", std::move(ranges));
 }
 

@@ -2,6 +2,7 @@
 
 #include <boost/asio/this_coro.hpp>
 
+#include "model/json_parts.hpp"
 #include "model/keys.hpp"
 
 namespace spilo::events {
@@ -12,11 +13,6 @@ std::string value_of_key(const dcs::Snapshot& snapshot, const char* key) {
   return entry == nullptr ? std::string() : entry->value;
 }
 
-json::Value document_in(std::string_view text) {
-  auto document = json::parse(text);
-  return document.has_value() ? std::move(*document) : json::Value();
-}
-
 }  // namespace
 
 List list_in(const dcs::Snapshot& snapshot) {
@@ -25,8 +21,9 @@ List list_in(const dcs::Snapshot& snapshot) {
 
 List caught_up(const dcs::Snapshot& snapshot, WallTime now) {
   auto list = list_in(snapshot);
-  list.catch_up(
-      document_in(value_of_key(snapshot, keys::config)), value_of_key(snapshot, keys::leader), now);
+  list.catch_up(json::parse_or_null(value_of_key(snapshot, keys::config)),
+                value_of_key(snapshot, keys::leader),
+                now);
   return list;
 }
 
@@ -84,7 +81,8 @@ Async<dcs::Committed> Tap::commit_config(dcs::Transaction transaction,
   auto written = co_await store_->commit(std::move(transaction), deadline);
   // The first configuration changes nothing.
   if (on_config_write && !before.empty() && (written.has_value() || !is_certain(written.error())))
-    on_config_write({document_in(before), document_in(config), written.has_value()});
+    on_config_write(
+        {json::parse_or_null(before), json::parse_or_null(config), written.has_value()});
   co_return written;
 }
 
