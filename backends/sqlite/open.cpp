@@ -8,6 +8,7 @@
 #include <string_view>
 #include <utility>
 
+#include "../open_store/src/cluster_names.hpp"
 #include "spilo/open_store.hpp"
 #include "sqlite/src/sqlite_store.hpp"
 
@@ -17,9 +18,8 @@ namespace {
 // Leaves out the default name space. So the file is easy to read, and a program that uses
 // SqliteStore with the cluster's name as its scope finds the same keys.
 Scope scope_in_file(const config::StoreOptions& options) {
-  std::string out;  // without doubled slashes
-  for (const char letter : options.name_space + "/" + options.scope.str() + "/")
-    if (letter != '/' || (!out.empty() && !out.ends_with('/'))) out += letter;
+  auto out =
+      with_single_slashes("/" + options.name_space + "/" + options.scope.str() + "/").substr(1);
   constexpr std::string_view usual = "service/";
   if (out.starts_with(usual)) out.erase(0, usual.size());
   while (out.ends_with('/')) out.pop_back();

@@ -387,7 +387,7 @@ TEST_CASE("statuses: whether the request was done, may be repeated, or was wrong
            Row{204, errc::unavailable, errc::ambiguous, errc::ambiguous},
        }) {
     CHECK_MESSAGE(wire::meaning(row.status, Kind::read) == row.read, row.status);
-    CHECK_MESSAGE(wire::meaning(row.status, Kind::session) == row.session, row.status);
+    CHECK_MESSAGE(wire::meaning(row.status, Kind::repeatable_write) == row.session, row.status);
     CHECK_MESSAGE(wire::meaning(row.status, Kind::write) == row.write, row.status);
   }
   // After status 503 the write may have been carried out. The only exception is this text: the

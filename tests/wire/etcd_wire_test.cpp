@@ -259,7 +259,7 @@ TEST_CASE("what each refusal means: one row for each code") {
     CHECK(refusal.text == "words");
     CHECK(wire::meaning(refusal, wire::Kind::read) == row.read);
     CHECK(wire::meaning(refusal, wire::Kind::write) == row.write);
-    CHECK(wire::meaning(refusal, wire::Kind::lease) == row.lease);
+    CHECK(wire::meaning(refusal, wire::Kind::repeatable_write) == row.lease);
   }
 }
 
@@ -309,7 +309,7 @@ TEST_CASE("an error's text never decides: without its code a lost lease is not a
   const auto refusal = wire::parse_refusal(
       500,
       R"({"error":"etcdserver: requested lease not found","message":"etcdserver: requested lease not found","code":2})");
-  CHECK(wire::meaning(refusal, wire::Kind::lease) == errc::ambiguous);
+  CHECK(wire::meaning(refusal, wire::Kind::repeatable_write) == errc::ambiguous);
   CHECK(wire::meaning(refusal, wire::Kind::write) == errc::ambiguous);
 }
 

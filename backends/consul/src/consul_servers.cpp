@@ -22,18 +22,6 @@ net::HttpClientOptions http_options(const Options& options) {
   return out;
 }
 
-net::Effect effect_of(Kind kind) noexcept {
-  switch (kind) {
-    case Kind::read:
-      return net::Effect::read;
-    case Kind::session:
-      return net::Effect::repeatable_write;
-    case Kind::write:
-      return net::Effect::write;
-  }
-  return net::Effect::write;
-}
-
 // True for status 200, and for other statuses that Servers::call() returns as answers. A 404 to a
 // read counts only if Consul sent it. A proxy that does not know the path also sends a 404.
 bool is_answer(const net::HttpResponse& response, Kind kind) {
@@ -41,7 +29,7 @@ bool is_answer(const net::HttpResponse& response, Kind kind) {
   switch (kind) {
     case Kind::read:
       return response.status() == 404 && wire::parse_index(response.header("X-Consul-Index"));
-    case Kind::session:
+    case Kind::repeatable_write:
       return response.status() == 404 || wire::ttl_min_hint(response.body()).has_value() ||
              wire::is_node_unknown(response.body());
     case Kind::write:
@@ -94,7 +82,7 @@ Async<Answer> Servers::attempt(std::size_t server,
                                TimePoint answer_by) {
   const auto url = servers_[server];
   net::HttpRequest message(method, target, std::move(body));
-  message.effect(effect_of(kind)).connect_before(connect_by);
+  message.effect(kind).connect_before(connect_by);
   if (!token_.empty()) message.header("X-Consul-Token", token_);
   const auto sent = clock_.now();
   auto response = co_await http_.request(url, std::move(message), answer_by);
@@ -120,7 +108,7 @@ Async<Answer> Servers::call(
     co_return Error(errc::invalid_argument, "consul: no server is configured");
   Error last(errc::unavailable,
              fmt::format("consul: {}: not sent, because the deadline had passed", target));
-  net::Attempts attempts(effect_of(kind));
+  net::Attempts attempts(kind);
   auto pauses = servers_.backoff();
   for (;;) {
     const auto first = servers_.current();
@@ -149,7 +137,7 @@ Async<Answer> Servers::call(
       if (last.is(errc::cancelled)) co_return last;
       if (last.is(errc::unavailable) || last.is(errc::timed_out) || last.is(errc::ambiguous))
         leave(server, last);
-      if (!net::may_ask_another(last, effect_of(kind))) co_return attempts.outcome(last);
+      if (!net::may_ask_another(last, kind)) co_return attempts.outcome(last);
     }
     const auto now = clock_.now();
     const auto wake = now + std::min(pauses.next(), longest_pause);

@@ -4,16 +4,13 @@
 
 #include <utility>
 
+#include "../../open_store/src/cluster_names.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::consul {
 
 std::string base_path(std::string_view name_space, const Scope& scope) {
-  const auto whole = fmt::format("{}/{}/", name_space, scope.str());
-  std::string out;
-  for (const char c : whole)
-    if (c != '/' || (!out.empty() && !out.ends_with('/'))) out += c;
-  return out;
+  return with_single_slashes(fmt::format("/{}/{}/", name_space, scope.str())).substr(1);
 }
 
 ConsulStore::ConsulStore(asio::any_io_executor executor, Clock& clock, Options options)

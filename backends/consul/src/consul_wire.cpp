@@ -5,33 +5,13 @@
 #include <algorithm>
 #include <charconv>
 
+#include "../../open_store/src/transactions.hpp"
 #include "model/json_parts.hpp"
 
 namespace spilo::consul::wire {
 namespace {
 
 using Change = dcs::Transaction::Change;
-
-// Returns one change per key: the final one. The keys are in the order in which they were first
-// changed.
-std::vector<Change> folded(const dcs::Transaction& transaction) {
-  std::vector<Change> out;
-  for (const auto& change : transaction.changes()) {
-    const auto same = std::ranges::find(out, change.key, &Change::key);
-    if (same == out.end()) {
-      out.push_back(change);
-    } else {
-      *same = change;
-    }
-  }
-  return out;
-}
-
-bool required_absent(const dcs::Transaction& transaction, std::string_view key) noexcept {
-  return std::ranges::any_of(transaction.requirements(), [&](const auto& requirement) {
-    return requirement.key == key && requirement.condition.kind() == dcs::Condition::Kind::absent;
-  });
-}
 
 std::uint64_t number(const json::Value& object, std::string_view name) noexcept {
   const auto value = object.get_int(name);
@@ -274,7 +254,7 @@ Owners owners_of(const dcs::Snapshot& snapshot) {
 bool needs_owners(const dcs::Transaction& transaction) noexcept {
   return std::ranges::any_of(transaction.changes(), [&](const Change& change) {
     return change.value && change.binding == dcs::Binding::permanent &&
-           !required_absent(transaction, change.key);
+           !dcs::requires_absent(transaction, change.key);
   });
 }
 
@@ -294,12 +274,12 @@ Plan plan(const dcs::Transaction& transaction,
               fmt::format(R"(,"Index":{})", condition.version().count));
     }
   }
-  for (const auto& [key, value, binding] : folded(transaction)) {
+  for (const auto& [key, value, binding] : dcs::final_changes(transaction)) {
     if (!value) {
       out.add(Plan::Part::other, "delete", key, "");
       continue;
     }
-    const bool absent = required_absent(transaction, key);
+    const bool absent = dcs::requires_absent(transaction, key);
     const auto known = absent ? owners.end() : owners.find(key);
     const auto held_by = known != owners.end() ? known->second : SessionId();
     const auto content = fmt::format(R"(,"Value":"{}","Flags":{})", base64(*value), flags());
@@ -330,7 +310,7 @@ Result<dcs::Committed> parse_txn(std::string_view body,
   const auto document = json::parse(body);
   if (document.has_error()) return document.error();
   std::vector<std::pair<std::string, dcs::Version>> written;
-  for (const auto& [key, value, binding] : folded(transaction)) {
+  for (const auto& [key, value, binding] : dcs::final_changes(transaction)) {
     if (!value) {
       owners.erase(key);
       continue;
@@ -369,25 +349,7 @@ Refusal parse_refusal(std::string_view body, const Plan& plan) {
                      : part == Plan::Part::requirement ? Refusal::Why::requirement
                      : part == Plan::Part::lock        ? Refusal::Why::lock
                                                        : Refusal::Why::belief;
-    // If several operations failed, the most important reason is reported: first a missing
-    // permission, then a requirement of the caller, then a wrong assumption about the owner of a
-    // key. A refused lock comes last, because such a wrong assumption can be its cause.
-    constexpr auto rank = [](Refusal::Why one) {
-      switch (one) {
-        case Refusal::Why::denied:
-          return 4;
-        case Refusal::Why::requirement:
-          return 3;
-        case Refusal::Why::belief:
-          return 2;
-        case Refusal::Why::lock:
-          return 1;
-        case Refusal::Why::not_understood:
-          break;
-      }
-      return 0;
-    };
-    if (rank(why) > rank(out.why)) out.why = why;
+    out.why = std::max(out.why, why);
   }
   if (out.why == Refusal::Why::not_understood) out.text = std::string(body.substr(0, 200));
   return out;
@@ -399,25 +361,21 @@ namespace {
 
 struct Meaning {
   int status;
-  errc read;
-  errc session;
-  errc write;
+  errc error;
 };
+
 constexpr Meaning meanings[] = {
     // the server did not understand the request, so nothing was done
-    {400, errc::invalid_argument, errc::invalid_argument, errc::invalid_argument},
-    // a proxy in front of Consul refuses the client
-    {401, errc::denied, errc::denied, errc::denied},
-    // the token is unknown or lacks a permission
-    {403, errc::denied, errc::denied, errc::denied},
+    {400, errc::invalid_argument},
+    {401, errc::denied},  // a proxy in front of Consul refuses the client
+    {403, errc::denied},  // the token is unknown or lacks a permission
     // the server does not know the path, so nothing was done (if the 404 is an answer from Consul
     // itself, the caller has already handled it)
-    {404, errc::unavailable, errc::unavailable, errc::unavailable},
-    {405, errc::unavailable, errc::unavailable, errc::unavailable},
-    // the request is too large or has too many operations
-    {413, errc::invalid_argument, errc::invalid_argument, errc::invalid_argument},
+    {404, errc::unavailable},
+    {405, errc::unavailable},
+    {413, errc::invalid_argument},  // the request is too large or has too many operations
     // there are too many connections or requests, so the server refused before anything was done
-    {429, errc::unavailable, errc::unavailable, errc::unavailable},
+    {429, errc::unavailable},
 };
 
 }  // namespace
@@ -428,8 +386,7 @@ bool is_rate_limit(int status, std::string_view body) noexcept {
 
 errc meaning(int status, Kind kind) noexcept {
   for (const auto& row : meanings)
-    if (row.status == status)
-      return kind == Kind::read ? row.read : kind == Kind::session ? row.session : row.write;
+    if (row.status == status) return row.error;
   // Status 500 can mean anything from "no leader" to "leadership lost while committing". In the
   // second case the change may already be in Consul's log.
   return kind == Kind::read ? errc::unavailable : errc::ambiguous;

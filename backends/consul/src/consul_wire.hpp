@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "core/base64.hpp"
+#include "net/http.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/ports/dcs.hpp"
@@ -123,11 +124,13 @@ Result<dcs::Committed> parse_txn(std::string_view body,
 // Why Consul did not carry out a transaction.
 class Refusal {
  public:
+  // If several operations failed, the reason that comes last here is reported. A wrong belief
+  // outranks a refused lock, because it can be its cause.
   enum class Why {
     not_understood,  // the answer does not come from Consul
-    requirement,     // a requirement did not hold
-    belief,          // a key is not bound as we assumed: read again
     lock,            // our session is gone, another one holds the key, or a lock-delay runs
+    belief,          // a key is not bound as we assumed: read again
+    requirement,     // a requirement did not hold
     denied,          // the token lacks a permission
   };
   Why why = Why::not_understood;
@@ -136,11 +139,8 @@ class Refusal {
 Refusal parse_refusal(std::string_view body, const Plan& plan);
 
 // ---- statuses -----------------------------------------------------------------------------------
-enum class Kind {
-  read,
-  session,  // create, renew, destroy: may be repeated
-  write,
-};
+// Creating, renewing and destroying a session are repeatable writes.
+using Kind = net::Effect;
 // The error for an HTTP status that does not answer the request. The text of the response is
 // ignored. An unknown status is treated like a missing answer: unavailable for a read, ambiguous
 // for a change.

@@ -49,7 +49,7 @@ struct ServiceRegistration::Impl {
     if (answer.has_error()) co_return answer.error().in("consul");
     if (answer->ok() || (absent && answer->status() == 404))
       co_return boost::system::in_place_value;
-    co_return Error(wire::meaning(answer->status(), wire::Kind::session),
+    co_return Error(wire::meaning(answer->status(), wire::Kind::repeatable_write),
                     fmt::format("consul {}: {}: status {}: {}",
                                 options.agent.origin(),
                                 target,

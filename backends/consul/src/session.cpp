@@ -51,8 +51,11 @@ Async<Duration> ConsulStore::Impl::least_ttl(Duration refused,
 }
 
 Async<Answer> ConsulStore::Impl::register_node(std::string node, TimePoint deadline) {
-  const auto answer = co_await servers.call(
-      "PUT", "/v1/catalog/register", wire::node_request(node, options.dc), Kind::session, deadline);
+  const auto answer = co_await servers.call("PUT",
+                                            "/v1/catalog/register",
+                                            wire::node_request(node, options.dc),
+                                            Kind::repeatable_write,
+                                            deadline);
   if (answer.has_error() || answer->response.status() == 200) co_return answer;
   // Any status but 200 counts as a missing permission, because a proxy may let only requests for
   // keys and sessions pass. The caller then creates the session on the node of the server that
@@ -79,7 +82,7 @@ Async<Answer> ConsulStore::Impl::create_session(std::string node,
         "PUT",
         path("/v1/session/create"),
         wire::session_request(options.session_name, node, ttl, options.checks),
-        Kind::session,
+        Kind::repeatable_write,
         deadline);
     if (answer.has_error() || answer->response.status() == 200) co_return answer;
     const std::string refusal(answer->response.body());
@@ -235,7 +238,8 @@ Async<std::optional<dcs::Lease>> ConsulStore::Impl::renew_once(SessionId id, Tim
   Answer renewed;
   bool confirmed = false;
   for (;;) {
-    const auto answer = co_await servers.call("PUT", path_of_renewal, "", Kind::session, deadline);
+    const auto answer =
+        co_await servers.call("PUT", path_of_renewal, "", Kind::repeatable_write, deadline);
     if (answer.has_error()) co_return answer.error();
     renewed = *answer;
     const bool doubted = renewed.response.status() != 200;
@@ -327,7 +331,7 @@ Async<void> ConsulStore::Impl::end_session(TimePoint deadline) {
     if (erased.has_error()) co_return erased.error();
   }
   const auto answer = co_await servers.call(
-      "PUT", path("/v1/session/destroy/" + id.str()), "", Kind::session, deadline);
+      "PUT", path("/v1/session/destroy/" + id.str()), "", Kind::repeatable_write, deadline);
   if (answer.has_error()) {
     if (session == id && !is_certain(answer.error())) is_ending = true;
     co_return answer.error();

@@ -32,18 +32,6 @@ net::HttpClientOptions http_options(const Options& options) {
   return out;
 }
 
-net::Effect effect_of(Kind kind) noexcept {
-  switch (kind) {
-    case Kind::read:
-      return net::Effect::read;
-    case Kind::lease:
-      return net::Effect::repeatable_write;
-    case Kind::write:
-      return net::Effect::write;
-  }
-  return net::Effect::write;
-}
-
 // If a server's address has the wrong scheme (http or https), the server stays silent or closes the
 // connection. This function adds a hint to errors that can have this cause.
 Error with_advice(const net::Url& url, const Error& error) {
@@ -354,7 +342,7 @@ Async<Answer> Members::attempt(
   for (bool authenticated_again = false;;) {
     const auto sent_token = token_;
     auto message = request(*member, call.path, call.body);
-    message.effect(effect_of(kind)).connect_before(share);
+    message.effect(kind).connect_before(share);
     // Compare the answer with the term and revision that were known before the call. If another
     // call learns of a newer term or revision in the meantime, this answer is not stale.
     const auto floor = seen_;
@@ -434,7 +422,7 @@ Async<Answer> Members::call(
              fmt::format("etcd: {}: not sent, because the deadline had passed", path));
   const Call asked(path, std::move(body), kind, linearizable);
   bool tried = false;
-  net::Attempts attempts(effect_of(kind));
+  net::Attempts attempts(kind);
   std::string first;  // the first reason often says more than the last one
   std::string_view advice;
   const auto given_up = [&] {
@@ -501,7 +489,7 @@ Async<Answer> Members::call(
         shut_out = last;
         continue;
       }
-      if (!net::may_ask_another(last, effect_of(kind))) co_return attempts.outcome(last);
+      if (!net::may_ask_another(last, kind)) co_return attempts.outcome(last);
       if (verdict.stranger && is_witness(*member)) ++strangers;
       if (verdict.stranger) strange = last.detail();
     }

@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "../../open_store/src/cluster_names.hpp"
+#include "../../open_store/src/transactions.hpp"
 #include "etcd_members.hpp"
 #include "runtime/with_deadline.hpp"
 #include "session_lease.hpp"
@@ -47,11 +48,7 @@ class Watch {
 }  // namespace
 
 std::string base_path(std::string_view name_space, const Scope& scope) {
-  const auto whole = fmt::format("/{}/{}/", name_space, scope.str());
-  std::string out;
-  for (const char c : whole)
-    if (c != '/' || !out.ends_with('/')) out += c;
-  return out;
+  return with_single_slashes(fmt::format("/{}/{}/", name_space, scope.str()));
 }
 
 struct EtcdStore::Impl {
@@ -159,12 +156,6 @@ std::optional<Error> refuse(const dcs::Transaction& transaction, const SessionId
   return {};
 }
 
-bool is_bound(const dcs::Transaction& transaction) {
-  return std::ranges::any_of(transaction.changes(), [](const auto& change) {
-    return change.binding == dcs::Binding::session;
-  });
-}
-
 std::string names(const dcs::Transaction& transaction) {
   std::string out;
   for (const auto& requirement : transaction.requirements())
@@ -212,7 +203,7 @@ Async<dcs::Committed> EtcdStore::Impl::commit(dcs::Transaction transaction, Time
     lease.committed(session, transaction, answer.error());
     // "Not found" can only mean a missing lease, but this transaction named no lease. So the
     // outcome of the transaction is unknown.
-    if (answer.error().is(errc::session_lost) && !is_bound(transaction))
+    if (answer.error().is(errc::session_lost) && !dcs::binds_a_key(transaction))
       co_return Error(errc::ambiguous, answer.error().detail());
     co_return answer.error();
   }
@@ -254,7 +245,7 @@ Async<dcs::Lease> EtcdStore::Impl::renew(Duration ttl, TimePoint deadline) {
 Async<dcs::Lease> EtcdStore::Impl::open_session(std::int64_t seconds, TimePoint deadline) {
   const auto before = lease.id();
   const auto answer = co_await members.call(
-      "lease/grant", wire::grant_request(seconds), Kind::lease, true, deadline);
+      "lease/grant", wire::grant_request(seconds), Kind::repeatable_write, true, deadline);
   if (answer.has_error()) co_return answer.error();
   const auto granted = wire::parse_lease(answer->value);
   if (granted.id.empty() || granted.ttl_seconds == 0)
@@ -309,8 +300,8 @@ Async<dcs::Lease> EtcdStore::Impl::keep_alive(SessionId id, TimePoint deadline) 
   }
   // A renewal is repeated only if etcd has elected another leader in the meantime. This is rare.
   for (;;) {
-    const auto answer =
-        co_await members.call(renewal_path, wire::lease_request(id), Kind::lease, true, deadline);
+    const auto answer = co_await members.call(
+        renewal_path, wire::lease_request(id), Kind::repeatable_write, true, deadline);
     const auto answered = clock.now();
     const auto ttl = answer.has_value() ? wire::parse_lease(answer->value).ttl_seconds : 0;
     if (answer.has_value() ? ttl == 0 : answer.error().is(errc::session_lost))
@@ -354,7 +345,7 @@ Async<void> EtcdStore::Impl::end_session(TimePoint deadline) {
   if (lease.id().empty()) co_return boost::system::in_place_value;
   const auto id = lease.id();
   const auto answer = co_await members.call(
-      "kv/lease/revoke", wire::lease_request(id), Kind::lease, true, deadline);
+      "kv/lease/revoke", wire::lease_request(id), Kind::repeatable_write, true, deadline);
   if (answer.has_error() && !answer.error().is(errc::session_lost)) {
     if (lease.id() == id && !is_certain(answer.error())) lease.end_is_in_doubt();
     co_return answer.error();

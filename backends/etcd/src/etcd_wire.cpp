@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "../../open_store/src/transactions.hpp"
 #include "model/json_parts.hpp"
 
 namespace spilo::etcd::wire {
@@ -31,27 +32,6 @@ dcs::Version version_of(const json::Value& kv) noexcept {
 
 std::string full_key(std::string_view base, std::string_view key) {
   return base64(std::string(base).append(key));
-}
-
-// Returns one change per key: the final one. The keys are in the order in which they were first
-// changed.
-std::vector<dcs::Transaction::Change> folded(const dcs::Transaction& transaction) {
-  std::vector<dcs::Transaction::Change> out;
-  for (const auto& change : transaction.changes()) {
-    const auto same = std::ranges::find(out, change.key, &dcs::Transaction::Change::key);
-    if (same == out.end()) {
-      out.push_back(change);
-    } else {
-      *same = change;
-    }
-  }
-  return out;
-}
-
-bool required_absent(const dcs::Transaction& transaction, std::string_view key) {
-  return std::ranges::any_of(transaction.requirements(), [&](const auto& requirement) {
-    return requirement.key == key && requirement.condition.kind() == dcs::Condition::Kind::absent;
-  });
 }
 
 void append(std::string& list, std::string_view item) {
@@ -116,7 +96,7 @@ std::string txn_request(std::string_view base,
                          condition.version().count));
   }
   std::string success;
-  for (const auto& [key, value, binding] : folded(transaction)) {
+  for (const auto& [key, value, binding] : dcs::final_changes(transaction)) {
     const auto name = full_key(base, key);
     if (!value) {
       append(success, fmt::format(R"({{"request_delete_range":{{"key":"{}"}}}})", name));
@@ -129,7 +109,7 @@ std::string txn_request(std::string_view base,
                        binding == dcs::Binding::session ? session.str() : "0"));
     // Only etcd knows at which revision the key was created. Read this revision in the same
     // transaction, so that no other client can change the key in between.
-    if (!required_absent(transaction, key))
+    if (!dcs::requires_absent(transaction, key))
       append(success, fmt::format(R"({{"request_range":{{"key":"{}","keys_only":true}}}})", name));
   }
   // If a transaction has no operations, the member answers from its own state, which can be old. So
@@ -250,9 +230,9 @@ Result<dcs::Committed> parse_txn(const json::Value& answer,
       read.emplace_back(key->substr(base.size()), version_of(found.front()));
   }
   std::vector<std::pair<std::string, dcs::Version>> written;
-  for (const auto& [key, value, binding] : folded(transaction)) {
+  for (const auto& [key, value, binding] : dcs::final_changes(transaction)) {
     if (!value) continue;
-    if (required_absent(transaction, key)) {
+    if (dcs::requires_absent(transaction, key)) {
       written.emplace_back(key, dcs::Version{header.revision, header.revision});
       continue;
     }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "core/base64.hpp"
+#include "net/http.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/ports/dcs.hpp"
@@ -112,7 +113,8 @@ class Refusal {
 };
 Refusal parse_refusal(int http_status, std::string_view body);
 
-enum class Kind { read, write, lease };
+// The calls about a lease are repeatable writes.
+using Kind = net::Effect;
 // The error for a refusal. Only the gRPC code and the HTTP status decide, not the text. An unknown
 // code is treated like a missing answer: ambiguous for a write, unavailable for a read.
 errc meaning(const Refusal& refusal, Kind kind) noexcept;

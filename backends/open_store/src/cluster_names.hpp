@@ -1,6 +1,7 @@
-// How the stores recognize a cluster in a list of keys.
+// How the stores name a cluster, and recognize it in a list of keys.
 #pragma once
 
+#include <algorithm>
 #include <set>
 #include <string>
 #include <string_view>
@@ -12,6 +13,13 @@ namespace spilo {
 // An election has neither key, and neither has a folder that is left of a removed cluster.
 inline bool marks_a_cluster(std::string_view key) {
   return key == keys::config || key == keys::initialize;
+}
+
+// "/service/demo/" for "//service//demo/".
+inline std::string with_single_slashes(std::string path) {
+  const auto doubled = [](char one, char next) { return one == '/' && next == '/'; };
+  path.erase(std::unique(path.begin(), path.end(), doubled), path.end());
+  return path;
 }
 
 // "/service/" for "/service/demo/" and for "/service/demo". Empty for "demo".

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "../../open_store/src/cluster_names.hpp"
+#include "../../open_store/src/transactions.hpp"
 #include "zk_tree.hpp"
 
 namespace spilo::zookeeper {
@@ -47,12 +48,6 @@ std::optional<Error> refuse(const dcs::Transaction& transaction, bool has_sessio
   return {};
 }
 
-bool is_bound(const dcs::Transaction& transaction) {
-  return std::ranges::any_of(transaction.changes(), [](const auto& change) {
-    return change.binding == dcs::Binding::session;
-  });
-}
-
 bool puts_something(const dcs::Transaction& transaction) {
   return std::ranges::any_of(transaction.changes(),
                              [](const auto& change) { return change.value.has_value(); });
@@ -61,10 +56,7 @@ bool puts_something(const dcs::Transaction& transaction) {
 }  // namespace
 
 std::string base_path(std::string_view chroot, std::string_view name_space, const Scope& scope) {
-  const auto whole = fmt::format("/{}/{}/{}", chroot, name_space, scope.str());
-  std::string out;
-  for (const char c : whole)
-    if (c != '/' || !out.ends_with('/')) out += c;
+  auto out = with_single_slashes(fmt::format("/{}/{}/{}", chroot, name_space, scope.str()));
   while (out.ends_with('/')) out.pop_back();
   return out;
 }
@@ -297,7 +289,7 @@ Async<std::optional<dcs::Committed>> ZookeeperStore::Impl::attempt(std::shared_p
 Async<dcs::Committed> ZookeeperStore::Impl::commit(dcs::Transaction transaction,
                                                    TimePoint deadline) {
   const auto self = shared_from_this();
-  const bool bound = is_bound(transaction);
+  const bool bound = dcs::binds_a_key(transaction);
   if (const auto refused = refuse(transaction, session->is_open())) co_return *refused;
   bool fresh = false;
   for (int attempts = 0; attempts < attempts_max; ++attempts) {
