@@ -8,7 +8,7 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
-#include <cstdio>
+#include <fstream>
 #include <random>
 #include <utility>
 
@@ -50,13 +50,9 @@ constexpr int checkpoint_pages = 1000;
 constexpr Duration look_without_inotify = milliseconds(50);
 
 std::string kernel_boot_id() {
-  char text[64] = {};
-  if (std::FILE* file = std::fopen("/proc/sys/kernel/random/boot_id", "re")) {
-    [[maybe_unused]] const auto got = std::fread(text, 1, sizeof text - 1, file);
-    std::fclose(file);
-  }
-  std::string id(text);
-  while (!id.empty() && id.back() == '\n') id.pop_back();
+  std::ifstream in("/proc/sys/kernel/random/boot_id");
+  std::string id;
+  std::getline(in, id);
   return id.empty() ? "unknown boot" : id;
 }
 
@@ -86,7 +82,7 @@ class SqliteStore::Impl {
              options.log),
         wake(ex) {
     if (options.survive_power_failure) flusher.emplace(ex);
-    file.on_commit([](void* self) { static_cast<Wake*>(self)->announce(); }, &wake);
+    file.on_commit = [this] { wake.announce(); };
   }
 
   // Call this before each attempt of an operation. Before the first attempt it only lets other

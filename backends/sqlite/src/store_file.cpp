@@ -134,6 +134,12 @@ struct StoreFile::Tables {
              "WHERE scope = ?1 AND EXISTS (SELECT 1 FROM keys WHERE owner = id)");
   }
 
+  dcs::Index index_of(const std::string& scope) const {
+    auto row = get_index->use();
+    row.text(1, scope);
+    return dcs::Index{row.step() ? static_cast<std::uint64_t>(row.integer_at(0)) : 0};
+  }
+
   Database database;
   std::optional<Statement> expired, delete_bound, delete_session, count_up, get_counter, mark,
       get_session, add_session, extend_session, get_version, put, erase, get_index, get_keys,
@@ -199,11 +205,6 @@ StoreFile::StoreFile(
       log_(std::move(log)) {}
 
 StoreFile::~StoreFile() = default;
-
-void StoreFile::on_commit(Announce announce, void* context) noexcept {
-  announce_ = announce;
-  announce_context_ = context;
-}
 
 // ---- opening -----------------------------------------------------------------------------------
 
@@ -451,7 +452,7 @@ Attempt<T> StoreFile::attempt(std::string_view what, Work work) {
 }
 
 void StoreFile::finish(WriteTransaction& transaction, bool is_changed) {
-  if (is_changed && announce_ != nullptr) announce_(announce_context_);
+  if (is_changed && on_commit) on_commit();
   try {
     transaction.commit();
     cannot_write_ = false;
@@ -472,12 +473,7 @@ Attempt<dcs::Snapshot> StoreFile::read() {
         fmt::format("{}: read: refused, because the file can't be written at the moment", file_)));
   return attempt<dcs::Snapshot>("read", [&]() -> Attempt<dcs::Snapshot> {
     const ReadTransaction view(tables_->database);
-    dcs::Index index;
-    {
-      auto row = tables_->get_index->use();
-      row.text(1, scope_);
-      if (row.step()) index.value = static_cast<std::uint64_t>(row.integer_at(0));
-    }
+    const auto index = tables_->index_of(scope_);
     std::vector<dcs::Entry> entries;
     auto row = tables_->get_keys->use();
     row.text(1, scope_).text(2, boot_id_).integer(3, to_ns(clock_.now()));
@@ -650,11 +646,7 @@ Attempt<StoreFile::Position> StoreFile::position() {
   return attempt<Position>("changed_since", [&]() -> Attempt<Position> {
     const ReadTransaction view(tables_->database);
     Position position;
-    {
-      auto row = tables_->get_index->use();
-      row.text(1, scope_);
-      if (row.step()) position.index.value = static_cast<std::uint64_t>(row.integer_at(0));
-    }
+    position.index = tables_->index_of(scope_);
     auto row = tables_->get_expiry->use();
     row.text(1, scope_).text(2, boot_id_).integer(3, to_ns(clock_.now()));
     if (row.step() && !row.is_null(0))

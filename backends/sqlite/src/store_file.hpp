@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <set>
@@ -46,9 +47,8 @@ class StoreFile {
     bool is_changed = false;
   };
 
-  // `announce` is called just before a COMMIT that changes keys, while the lock is held.
-  using Announce = void (*)(void* context);
-  void on_commit(Announce announce, void* context) noexcept;
+  // Is called just before a COMMIT that changes keys, while the lock is held.
+  std::function<void()> on_commit;
 
   Attempt<dcs::Snapshot> read();
   Attempt<std::set<std::string>> clusters();
@@ -91,8 +91,6 @@ class StoreFile {
   std::string scope_;
   std::string boot_id_;
   Logger log_;
-  Announce announce_ = nullptr;
-  void* announce_context_ = nullptr;
   std::unique_ptr<Tables> tables_;
   // The most recent renewal failed, for example because the disk is full. Until a write succeeds,
   // read() fails. The reason: other nodes can't renew their sessions either, so a missing leader

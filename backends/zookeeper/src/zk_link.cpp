@@ -89,11 +89,10 @@ struct Link::Ticket {
   std::vector<Stat> stats;
   ACL_vector acl;
 
-  static Reply& answer(const void* data, int rc, const std::function<void(Ticket&)>& fill = {}) {
+  static void answer(const void* data, int rc, const std::function<void(Ticket&)>& fill = {}) {
     std::unique_ptr<Ticket> ticket(static_cast<Ticket*>(const_cast<void*>(data)));
     Reply& reply = ticket->reply;
     reply.rc = rc;
-    reply.answered = true;
     reply.at = ticket->link.clock_.now();
     if (rc == ZOK) ticket->link.heard_ = reply.at;
     if (rc == ZSESSIONEXPIRED) ticket->link.told_expired_ = true;
@@ -101,7 +100,6 @@ struct Link::Ticket {
     --ticket->link.outstanding_;
     if (--ticket->batch->open == 0) ticket->batch->news.tell();
     if (ticket->link.outstanding_ == 0) ticket->link.news_.tell();
-    return reply;
   }
 };
 

@@ -56,9 +56,8 @@ class News {
 struct Reply {
   int rc = ZINVALIDSTATE;
   bool sent = false;
-  bool answered = false;  // also set if the C client answered because the connection broke
-  TimePoint at{};         // when the answer arrived
-  Node node;              // filled by exists, get, children, and the last set of a multi
+  TimePoint at{};  // when the answer arrived
+  Node node;       // filled by exists, get, children, and the last set of a multi
   std::string value;
   bool is_null = false;
   std::vector<std::string> names;

@@ -55,7 +55,6 @@ Error error_of(int rc, bool sent, bool is_write, std::string what) {
     case quota_exceeded:
       return Error(errc::denied, text(": the quota of these znodes is used up; see setquota"));
     case ZTHROTTLEDOP:  // not executed at all
-      return Error(errc::unavailable, text(""));
     case ZSESSIONMOVED:
     case ZNOTREADONLY:
       return Error(errc::unavailable, text(""));
