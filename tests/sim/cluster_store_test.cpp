@@ -204,10 +204,11 @@ TEST_CASE("cluster store: keys that are bound to the session end with it") {
   Fixture f;
   f.open(f.n1, f.store1, 10s);
   REQUIRE(f.run(f.n1, f.one.publish_member(NodeName("n1"), "{}", f.soon())).has_value());
-  REQUIRE(
-      f.run(f.n1,
-            f.one.write(keys::initialize, "", dcs::Version{}, {}, f.soon(), dcs::Binding::session))
-          .has_value());
+  ha::WriteKey claim;
+  claim.key = keys::initialize;
+  claim.at = dcs::Version{};
+  claim.session_bound = true;
+  REQUIRE(f.run(f.n1, f.one.write(claim, f.soon())).has_value());
   CHECK(f.load().members.size() == 1);
   CHECK(f.load().initialize == "");
   f.world.run_for(11s);

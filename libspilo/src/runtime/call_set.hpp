@@ -8,7 +8,7 @@
 #include <boost/asio/co_spawn.hpp>
 #include <exception>
 #include <functional>
-#include <list>
+#include <map>
 #include <memory>
 #include <utility>
 
@@ -33,17 +33,16 @@ class CallSet : public std::enable_shared_from_this<CallSet> {
   // Cancels the call with cancellation_type::terminal. The call might still run when this returns;
   // `ended` is called at its end.
   void cancel(Id id) {
-    for (const auto& entry : entries_) {
-      if (entry->id != id) continue;
-      const auto keep = entry;  // emit() may end the call and remove its entry
-      return keep->cancellation->emit();
+    if (const auto found = calls_.find(id); found != calls_.end()) {
+      const auto keep = found->second;  // emit() may end the call and remove its entry
+      keep->emit();
     }
   }
   void cancel_all() {
-    const auto all = entries_;
-    for (const auto& entry : all) entry->cancellation->emit();
+    const auto all = calls_;
+    for (const auto& call : all) call.second->emit();
   }
-  bool idle() const noexcept { return entries_.empty(); }
+  bool idle() const noexcept { return calls_.empty(); }
   // Removes the callbacks `failed` and `ended`. Call this if their owner is destroyed while calls
   // still run.
   void abandon() {
@@ -52,14 +51,10 @@ class CallSet : public std::enable_shared_from_this<CallSet> {
   }
 
  private:
-  struct Entry {
-    Id id = 0;
-    std::shared_ptr<Cancellation> cancellation;
-  };
   boost::asio::any_io_executor executor_;
   std::function<void(std::exception_ptr)> failed_;
   std::function<void()> ended_;
-  std::list<std::shared_ptr<Entry>> entries_;
+  std::map<Id, std::shared_ptr<Cancellation>> calls_;
   Id last_id_ = 0;
 };
 

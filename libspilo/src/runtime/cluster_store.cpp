@@ -10,10 +10,6 @@
 namespace spilo {
 namespace {
 
-dcs::Condition at_or_absent(dcs::Version version) {
-  return version == dcs::Version{} ? dcs::Condition::absent() : dcs::Condition::at(version);
-}
-
 void require_lock(dcs::Transaction& transaction, const LeaderKey& held) {
   transaction.require(keys::leader, dcs::Condition::at(held.version));
 }
@@ -200,13 +196,9 @@ Async<dcs::Version> ClusterStore::write(std::string key,
                                         std::string value,
                                         std::optional<dcs::Version> at,
                                         std::optional<LeaderKey> fence,
-                                        TimePoint deadline,
-                                        dcs::Binding binding) {
-  ha::WriteKey order{.key = std::move(key),
-                     .value = std::move(value),
-                     .at = at,
-                     .fence = std::move(fence),
-                     .session_bound = binding == dcs::Binding::session};
+                                        TimePoint deadline) {
+  ha::WriteKey order{
+      .key = std::move(key), .value = std::move(value), .at = at, .fence = std::move(fence)};
   return write(std::move(order), deadline);
 }
 

@@ -55,8 +55,7 @@ class ClusterStore {
                             std::string value,
                             std::optional<dcs::Version> at,
                             std::optional<LeaderKey> fence,
-                            TimePoint deadline,
-                            dcs::Binding binding = dcs::Binding::permanent);
+                            TimePoint deadline);
   // Writes one key if all conditions in `order` hold.
   Async<dcs::Version> write(ha::WriteKey order, TimePoint deadline);
   Async<void> erase(std::string key, dcs::Version at, TimePoint deadline);
@@ -67,6 +66,11 @@ class ClusterStore {
   dcs::Store& store_;
   Clock& clock_;
 };
+
+// The condition that a key is still as it was read. A version of zero: the key was absent.
+inline dcs::Condition at_or_absent(dcs::Version version) {
+  return version == dcs::Version{} ? dcs::Condition::absent() : dcs::Condition::at(version);
+}
 
 // Parses all keys of a cluster. A pure function.
 ClusterView parse_cluster(const dcs::Snapshot& snapshot, TimePoint read_started);

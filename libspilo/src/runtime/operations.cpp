@@ -218,42 +218,30 @@ asio::awaitable<Outcome> Operations::switchover(NodeName leader,
                                                 std::string scheduled_at,
                                                 bool no_terminate,
                                                 bool spare_ddl) {
-  return change_leader(Kind::switchover,
-                       std::move(leader),
-                       std::move(candidate),
-                       std::move(scheduled_at),
-                       {},
-                       no_terminate,
-                       spare_ddl);
+  Request request;
+  request.leader = std::move(leader);
+  request.candidate = std::move(candidate);
+  request.scheduled_text = std::move(scheduled_at);
+  request.no_terminate = no_terminate;
+  request.spare_ddl = spare_ddl;
+  return change_leader(std::move(request));
 }
 
 asio::awaitable<Outcome> Operations::failover(NodeName leader,
                                               NodeName candidate,
                                               std::string scheduled_at,
                                               NodeName led_by) {
-  return change_leader(Kind::failover,
-                       std::move(leader),
-                       std::move(candidate),
-                       std::move(scheduled_at),
-                       std::move(led_by));
-}
-
-asio::awaitable<Outcome> Operations::change_leader(Kind kind,
-                                                   NodeName leader,
-                                                   NodeName candidate,
-                                                   std::string scheduled_at,
-                                                   NodeName led_by,
-                                                   bool no_terminate,
-                                                   bool spare_ddl) {
-  co_await asio::this_coro::throw_if_cancelled(false);
   Request request;
-  request.led_by = std::move(led_by);
-  request.no_terminate = no_terminate;
-  request.spare_ddl = spare_ddl;
-  request.kind = kind;
+  request.kind = Kind::failover;
   request.leader = std::move(leader);
   request.candidate = std::move(candidate);
   request.scheduled_text = std::move(scheduled_at);
+  request.led_by = std::move(led_by);
+  return change_leader(std::move(request));
+}
+
+asio::awaitable<Outcome> Operations::change_leader(Request request) {
+  co_await asio::this_coro::throw_if_cancelled(false);
   request.started = store_.clock().now();
   request.record = last_record();
   Outcome out = co_await carry_out(request);

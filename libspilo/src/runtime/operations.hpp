@@ -125,13 +125,7 @@ class Operations {
   enum class Kind { switchover, failover };
   struct Request;
 
-  boost::asio::awaitable<Outcome> change_leader(Kind kind,
-                                                NodeName leader,
-                                                NodeName candidate,
-                                                std::string scheduled_at,
-                                                NodeName led_by,
-                                                bool no_terminate = false,
-                                                bool spare_ddl = false);
+  boost::asio::awaitable<Outcome> change_leader(Request request);
   boost::asio::awaitable<Outcome> carry_out(Request& request);
   boost::asio::awaitable<std::optional<Outcome>> objection(Request& request);
   boost::asio::awaitable<std::optional<Outcome>> write_request(Request& request);

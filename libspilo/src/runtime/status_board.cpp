@@ -10,18 +10,10 @@ namespace spilo {
 void StatusBoard::publish(std::shared_ptr<const PublicStatus> status) {
   SPILO_ASSERT(status != nullptr, "a status to publish");
   status_ = std::move(status);
-  // A listener can subscribe or unsubscribe listeners while it runs. So iterate over a copy of the
-  // ids.
-  std::vector<int> ids;
-  ids.reserve(listeners_.size());
-  for (const auto& [id, changed] : listeners_) ids.push_back(id);
-  for (const int id : ids) {
-    const auto at = std::find_if(
-        listeners_.begin(), listeners_.end(), [id](const auto& l) { return l.first == id; });
-    if (at == listeners_.end()) continue;
-    const auto changed = at->second;
-    changed();
-  }
+  // A listener can subscribe or unsubscribe listeners while it runs. So iterate over a copy.
+  const auto listeners = listeners_;
+  for (const auto& [id, changed] : listeners)
+    if (listeners_.contains(id)) changed();
 }
 
 void StatusBoard::record(DecisionRecord record) {
@@ -39,12 +31,12 @@ void StatusBoard::restate(const std::string& sentence) {
 
 int StatusBoard::subscribe(std::function<void()> changed) {
   const int id = next_id_++;
-  listeners_.emplace_back(id, std::move(changed));
+  listeners_.emplace(id, std::move(changed));
   return id;
 }
 
 void StatusBoard::unsubscribe(int id) {
-  std::erase_if(listeners_, [id](const auto& l) { return l.first == id; });
+  listeners_.erase(id);
 }
 
 }  // namespace spilo

@@ -5,6 +5,7 @@
 
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -116,7 +117,7 @@ class StatusBoard {
   std::size_t ring_;
   std::shared_ptr<const PublicStatus> status_ = std::make_shared<PublicStatus>();
   std::deque<DecisionRecord> records_;
-  std::vector<std::pair<int, std::function<void()>>> listeners_;
+  std::map<int, std::function<void()>> listeners_;
   int next_id_ = 1;
 };
 

@@ -13,11 +13,6 @@
 namespace spilo::upgrade {
 namespace {
 
-void require_unchanged(dcs::Transaction& transaction, const char* key, dcs::Version read) {
-  transaction.require(key,
-                      read == dcs::Version{} ? dcs::Condition::absent() : dcs::Condition::at(read));
-}
-
 // The leader's supervisor writes `term` with its next grant, and the other keys once its server
 // runs. The members' data are new, so `sync` can't identify them any more.
 void change_to_new(Record& record, const ClusterView& view, dcs::Transaction& transaction) {
@@ -90,11 +85,11 @@ void change_to_kept(Record& record, const ClusterView& view, dcs::Transaction& t
 // Each change of the phase relies on the lock and its grant as they were read.
 dcs::Transaction transaction_for(Record& record, Phase before, const ClusterView& view) {
   dcs::Transaction out;
-  require_unchanged(out, keys::upgrade, view.upgrade_version);
+  out.require(keys::upgrade, at_or_absent(view.upgrade_version));
   const bool confirms_late = record.phase() == Phase::rolled_back && record.stopped != 0;
   if (record.phase() != before || confirms_late) {
-    require_unchanged(out, keys::leader, view.leader ? view.leader->version : dcs::Version{});
-    require_unchanged(out, keys::term, view.term.version);
+    out.require(keys::leader, at_or_absent(view.leader ? view.leader->version : dcs::Version{}));
+    out.require(keys::term, at_or_absent(view.term.version));
     if (record.phase() == Phase::start) change_to_new(record, view, out);
     if (before == Phase::start && record.phase() == Phase::undone) change_to_old(record, view, out);
     if (record.phase() == Phase::rolled_back) change_to_kept(record, view, out);
