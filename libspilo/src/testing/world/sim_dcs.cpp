@@ -407,11 +407,11 @@ Error SimStore::failed(Waited how, bool write, const char* verb) const {
 Async<dcs::Snapshot> SimStore::read(dcs::Freshness freshness, TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
   auto answer = std::make_shared<SimAnswer<Result<dcs::Snapshot>>>(server_.world_, node_);
-  const auto serve = [server = &server_, node = node_, scope = scope_.str(), freshness] {
-    return server->serve_read(scope, freshness, node);
-  };
-  const std::function<Result<dcs::Snapshot>()> erased(serve);
-  server_.carry<dcs::Snapshot>(node_, "read", answer, erased);
+  const std::function<Result<dcs::Snapshot>()> serve =
+      [server = &server_, node = node_, scope = scope_.str(), freshness] {
+        return server->serve_read(scope, freshness, node);
+      };
+  server_.carry<dcs::Snapshot>(node_, "read", answer, serve);
   const auto how = co_await await_answer(answer, deadline);
   if (how != Waited::answered) co_return failed(how, false, "read");
   co_return answer->take();
@@ -441,13 +441,13 @@ Async<dcs::Committed> SimStore::commit(dcs::Transaction transaction, TimePoint d
                     "simulated store: commit: its deadline had passed before it was sent");
   auto answer = std::make_shared<SimAnswer<Result<dcs::Committed>>>(server_.world_, node_);
   const auto session = session_;
-  const auto serve = [server = &server_, node = node_, scope = scope_.str(), transaction, session] {
-    if (server->link(node).read_only)
-      return Result<dcs::Committed>(Error(errc::denied, "simulated store: commit"));
-    return server->serve_commit(scope, transaction, session);
-  };
-  const std::function<Result<dcs::Committed>()> erased(serve);
-  server_.carry<dcs::Committed>(node_, "commit", answer, erased);
+  const std::function<Result<dcs::Committed>()> serve =
+      [server = &server_, node = node_, scope = scope_.str(), transaction, session] {
+        if (server->link(node).read_only)
+          return Result<dcs::Committed>(Error(errc::denied, "simulated store: commit"));
+        return server->serve_commit(scope, transaction, session);
+      };
+  server_.carry<dcs::Committed>(node_, "commit", answer, serve);
   const auto how = co_await await_answer(answer, deadline);
   if (how != Waited::answered) co_return failed(how, true, "commit");
   // Keep the id of a lost session, because the next renew() must report the loss, too.
@@ -475,13 +475,13 @@ Async<dcs::Lease> SimStore::renew(Duration ttl, TimePoint deadline) {
   auto answer = std::make_shared<SimAnswer<Result<SessionId>>>(server_.world_, node_);
   const auto session = session_;
   const auto granted = std::make_shared<Duration>(ttl);
-  const auto serve = [server = &server_, node = node_, session, ttl, granted] {
-    auto renewed = server->serve_renew(node, session, ttl);
-    if (renewed.has_value()) *granted = server->sessions_.at(*renewed).ttl;
-    return renewed;
-  };
-  const std::function<Result<SessionId>()> erased(serve);
-  server_.carry<SessionId>(node_, "renew", answer, erased);
+  const std::function<Result<SessionId>()> serve =
+      [server = &server_, node = node_, session, ttl, granted] {
+        auto renewed = server->serve_renew(node, session, ttl);
+        if (renewed.has_value()) *granted = server->sessions_.at(*renewed).ttl;
+        return renewed;
+      };
+  server_.carry<SessionId>(node_, "renew", answer, serve);
   const auto how = co_await await_answer(answer, deadline);
   if (how != Waited::answered) co_return failed(how, true, "renew");
   auto result = answer->take();
@@ -503,9 +503,10 @@ Async<void> SimStore::end_session(TimePoint deadline) {
                     "simulated store: end_session: its deadline had passed before it was sent");
   auto answer = std::make_shared<SimAnswer<Result<void>>>(server_.world_, node_);
   const auto session = session_;
-  const auto serve = [server = &server_, session] { return server->serve_end(session); };
-  const std::function<Result<void>()> erased(serve);
-  server_.carry<void>(node_, "end_session", answer, erased);
+  const std::function<Result<void>()> serve = [server = &server_, session] {
+    return server->serve_end(session);
+  };
+  server_.carry<void>(node_, "end_session", answer, serve);
   const auto how = co_await await_answer(answer, deadline);
   if (how != Waited::answered) {
     is_ending_ = session_ == session;
@@ -525,17 +526,16 @@ Async<dcs::Index> SimStore::changed_since(dcs::Index seen, TimePoint deadline) {
   // A watch does not use carry(), where a lost message is lost for good. A real client would open
   // the watch stream again.
   const auto id = server_.next_watch_++;
-  const auto open = [server = &server_,
-                     id,
-                     scope = scope_.str(),
-                     seen,
-                     node = node_,
-                     weak = std::weak_ptr(answer)] {
+  const std::function<void()> open = [server = &server_,
+                                      id,
+                                      scope = scope_.str(),
+                                      seen,
+                                      node = node_,
+                                      weak = std::weak_ptr(answer)] {
     if (weak.expired()) return;
     ++server->requests_["changed_since"];
     SimDcs::Watch watch;
     watch.scope = scope;
-    watch.seen = seen.value;
     watch.node = node;
     watch.answer = weak;
     if (server->down_ == SimDcs::Down::refusing) {
@@ -546,8 +546,7 @@ Async<dcs::Index> SimStore::changed_since(dcs::Index seen, TimePoint deadline) {
     // A revision lower than `seen` means that the store was replaced. This counts as a change, too.
     if (server->space(scope).changed != seen.value) server->notify(id);
   };
-  const std::function<void()> erased(open);
-  server_.world_.after(server_.watch_delay(node_), erased);
+  server_.world_.after(server_.watch_delay(node_), open);
   const auto how = co_await await_answer(answer, deadline);
   server_.watches_.erase(id);
   if (how != Waited::answered) co_return failed(how, false, "changed_since");

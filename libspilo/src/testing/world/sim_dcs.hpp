@@ -144,7 +144,6 @@ class SimDcs {
   };
   struct Watch {
     std::string scope;
-    std::uint64_t seen = 0;
     NodeId node{};
     std::weak_ptr<SimAnswer<Result<dcs::Index>>> answer;
   };

@@ -43,14 +43,14 @@ boost::asio::awaitable<T> SimPeers::ask(
     };
     world.after(travel_time(world, network), arrive);
   };
-  const auto deliver = [&world = world_,
-                        &network = network_,
-                        &book = book_,
-                        host = host_,
-                        machine = machine_in(api_url),
-                        reply,
-                        refused,
-                        question] {
+  const std::function<void()> deliver = [&world = world_,
+                                         &network = network_,
+                                         &book = book_,
+                                         host = host_,
+                                         machine = machine_in(api_url),
+                                         reply,
+                                         refused,
+                                         question] {
     const auto* line = book.find(machine);
     if (line == nullptr || network.refuses(host, line->host)) {
       reply(host, refused);
@@ -64,8 +64,7 @@ boost::asio::awaitable<T> SimPeers::ask(
                             reply(from, std::move(value));
                           });
   };
-  const std::function<void()> erased(deliver);
-  world_.after(travel_time(world_, network_), erased);
+  world_.after(travel_time(world_, network_), deliver);
   const auto how = co_await await_answer(answer, deadline);
   if (how == Waited::answered) co_return answer->take();
   T silent;
@@ -77,12 +76,11 @@ boost::asio::awaitable<T> SimPeers::ask(
 Async<PeerStatus> SimPeers::probe(NodeName node, std::string api_url, TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
   const auto asked = world_.clock(node_).now();
-  const auto question = [](const SimPhoneBook::Line& line) { return line.status(); };
-  const std::function<boost::asio::awaitable<PeerStatus>(const SimPhoneBook::Line&)> erased(
-      question);
+  const std::function<boost::asio::awaitable<PeerStatus>(const SimPhoneBook::Line&)> question =
+      [](const SimPhoneBook::Line& line) { return line.status(); };
   const std::string asker = world_.name(node_);
   book_.note_answer(asker, machine_in(api_url), false);
-  PeerStatus status = co_await ask<PeerStatus>(node, api_url, deadline, erased);
+  PeerStatus status = co_await ask<PeerStatus>(node, api_url, deadline, question);
   book_.note_answer(asker, machine_in(api_url), !status.problem.starts_with("simulated network"));
   status.node = node;
   status.asked_at = asked;
@@ -96,10 +94,9 @@ Async<FailsafeAnswer> SimPeers::ask_failsafe(NodeName node,
                                              TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
   // The closure has its own copy of `body`, because it can outlive this coroutine.
-  const auto kept = [body](const SimPhoneBook::Line& line) { return line.failsafe(body); };
-  const std::function<boost::asio::awaitable<FailsafeAnswer>(const SimPhoneBook::Line&)> erased(
-      kept);
-  FailsafeAnswer given = co_await ask<FailsafeAnswer>(node, api_url, deadline, erased);
+  const std::function<boost::asio::awaitable<FailsafeAnswer>(const SimPhoneBook::Line&)> kept =
+      [body](const SimPhoneBook::Line& line) { return line.failsafe(body); };
+  FailsafeAnswer given = co_await ask<FailsafeAnswer>(node, api_url, deadline, kept);
   given.node = node;
   co_return given;
 }

@@ -80,13 +80,11 @@ Async<NodeView> SimPostgres::observe(TimePoint deadline) {
   if (!busy_ && watched_ && server_.out_of_sight()) server_.kill("its directory was moved away");
   watched_ = !server_.seen_down();
   auto answer = std::make_shared<SimAnswer<NodeView>>(world_, node_);
-  const auto look = [&server = server_, answer] {
+  const std::function<void()> look = [&server = server_, answer] {
     if (server.out_of_sight() || server.process() != NodeView::Process::hung)
       answer->set(server.view());
   };
-  const std::function<void()> erased(look);
-  world_.after(server_.faults.answer_delay + rng_.between(milliseconds(1), milliseconds(15)),
-               erased);
+  world_.after(server_.faults.answer_delay + rng_.between(milliseconds(1), milliseconds(15)), look);
   const auto how = co_await await_answer(answer, deadline);
   if (how == Waited::cancelled) co_return Error(errc::cancelled, "simulated PostgreSQL: observe");
   NodeView view = how == Waited::answered ? answer->take() : server_.view();
@@ -119,13 +117,12 @@ Async<void> SimPostgres::tell_server(std::function<void()> what,
                                      TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
   auto answer = std::make_shared<SimAnswer<Result<void>>>(world_, node_);
-  const auto tell = [&server = server_, answer, what] {
+  const std::function<void()> tell = [&server = server_, answer, what] {
     if (server.process() != NodeView::Process::running || server.out_of_sight()) return;
     what();
     answer->set({});
   };
-  const std::function<void()> erased(tell);
-  world_.after(rng_.between(milliseconds(1), milliseconds(10)), erased);
+  world_.after(rng_.between(milliseconds(1), milliseconds(10)), tell);
   const auto how = co_await await_answer(answer, deadline);
   if (how == Waited::answered) co_return answer->take();
   co_return Error(how == Waited::cancelled ? errc::cancelled : errc::timed_out,
@@ -133,16 +130,14 @@ Async<void> SimPostgres::tell_server(std::function<void()> what,
 }
 
 Async<void> SimPostgres::sync_slots(SlotPlan plan, TimePoint deadline) {
-  const auto set = [&server = server_, plan] { server.set_slots(plan); };
-  const std::function<void()> erased(set);
-  co_return co_await tell_server(erased, "slots", deadline);
+  const std::function<void()> set = [&server = server_, plan] { server.set_slots(plan); };
+  co_return co_await tell_server(set, "slots", deadline);
 }
 
 Async<void> SimPostgres::set_sync_names(SyncNames names, TimePoint deadline) {
   no_sync_names_ = false;
-  const auto set = [&server = server_, names] { server.set_sync_names(names); };
-  const std::function<void()> erased(set);
-  co_return co_await tell_server(erased, "synchronous_standby_names", deadline);
+  const std::function<void()> set = [&server = server_, names] { server.set_sync_names(names); };
+  co_return co_await tell_server(set, "synchronous_standby_names", deadline);
 }
 
 Async<void> SimPostgres::set_gate(bool open, TimePoint deadline) {
@@ -180,7 +175,7 @@ Async<bool> SimPostgres::member_leads(NodeName member, std::string conn_url, Tim
         servers_.find(conn_url.substr(host.size(), conn_url.find('\'', host.size()) - host.size()));
   if (other != nullptr && !other->faults.address_of.empty())
     other = servers_.find(other->faults.address_of);
-  const auto ask = [&server = server_, other, answer, member] {
+  const std::function<void()> ask = [&server = server_, other, answer, member] {
     if (other != nullptr && other->is_walled_off(server)) {
       answer->set(Error(errc::unavailable, "its address refuses the connection"));
       return;
@@ -193,8 +188,7 @@ Async<bool> SimPostgres::member_leads(NodeName member, std::string conn_url, Tim
     const auto leads = other != nullptr ? other->tells_if_primary(server) : std::nullopt;
     if (leads) answer->set(*leads || member.empty() ? *leads : denies(*other, member));
   };
-  const std::function<void()> erased(ask);
-  world_.after(rng_.between(milliseconds(1), milliseconds(20)), erased);
+  world_.after(rng_.between(milliseconds(1), milliseconds(20)), ask);
   const auto how = co_await await_answer(answer, deadline);
   if (how == Waited::answered) co_return answer->take();
   co_return Error(how == Waited::cancelled ? errc::cancelled : errc::timed_out,
@@ -237,21 +231,19 @@ Async<void> SimPostgres::perform_unguarded(ha::Task task) {
   if (server_.faults.volume_missing)
     co_return Error(errc::unavailable, "simulated PostgreSQL: the volume is not mounted");
   if (task.fences != 0) {
-    const auto begin = [this, grant = task.fences](SimServer::Done done) {
+    const Step begin = [this, grant = task.fences](SimServer::Done done) {
       server_.fence_standby(grant, done);
     };
-    const Step erased(begin);
-    auto fenced = co_await step(erased, seconds(5), "fence");
+    auto fenced = co_await step(begin, seconds(5), "fence");
     auto* source = upstream(task);
     if (fenced.has_error() || source == nullptr) co_return fenced;
 
-    const auto fetch = [this, source, end = task.fetches_until](SimServer::Done done) {
+    const Step fetch = [this, source, end = task.fetches_until](SimServer::Done done) {
       server_.fetch_wal(*source, end, done);
     };
-    const Step second(fetch);
-    auto fetched = co_await step(second, seconds(1), "fetch");
+    auto fetched = co_await step(fetch, seconds(1), "fetch");
     if (fetched.has_error() && fetched.error().is(errc::cancelled)) co_return fetched;
-    co_return co_await step(erased, seconds(5), "fence");
+    co_return co_await step(begin, seconds(5), "fence");
   }
   switch (task.kind) {
     case ha::TaskKind::bootstrap: {
@@ -278,12 +270,11 @@ Async<void> SimPostgres::perform_unguarded(ha::Task task) {
       server_.set_sync_names(task.sync_names);
       const auto allowed = may_write("promote");
       if (!allowed.has_value()) co_return allowed.error();
-      const auto begin = [this, floor = task.timeline_min](SimServer::Done done) {
+      const Step begin = [this, floor = task.timeline_min](SimServer::Done done) {
         server_.promote(floor, std::move(done));
       };
-      const Step erased(begin);
       // As with a real server, the time limit does not apply while the replay goes on.
-      auto promoted = co_await step(erased, limit_of(task) + server_.replay_left(), "promote");
+      auto promoted = co_await step(begin, limit_of(task) + server_.replay_left(), "promote");
       // PostgreSQL can't cancel a promotion. If the server was not killed, it might become a
       // primary later, when another node leads.
       if (promoted.has_error()) server_.kill("its promotion did not end well");
@@ -309,9 +300,8 @@ Async<void> SimPostgres::bootstrap() {
   // The system identifier is unique even if two nodes create a cluster at the same time. So a
   // checker can tell the two clusters apart.
   const auto id = fmt::format("70000{:015}", world_.rng().below(1'000'000'000));
-  const auto init = [this, &id](SimServer::Done done) { server_.init(done, id); };
-  const Step first(init);
-  auto made = co_await step(first, step_limit, "initdb");
+  const Step init = [this, &id](SimServer::Done done) { server_.init(done, id); };
+  auto made = co_await step(init, step_limit, "initdb");
   if (!made.has_value()) co_return made;
   co_return co_await launch_primary(step_limit, "first start");
 }
@@ -326,17 +316,15 @@ Result<void> SimPostgres::may_write(std::string_view what) const {
 Async<void> SimPostgres::launch_primary(Duration limit, std::string what) {
   const auto allowed = may_write(what);
   if (!allowed.has_value()) co_return allowed.error();
-  const auto launch = [this](SimServer::Done done) { server_.launch(true, std::move(done)); };
-  const Step erased(launch);
-  co_return co_await step(erased, limit, std::move(what));
+  const Step launch = [this](SimServer::Done done) { server_.launch(true, std::move(done)); };
+  co_return co_await step(launch, limit, std::move(what));
 }
 
 Async<void> SimPostgres::launch_standby(ha::Task task) {
   server_.follow(upstream(task));
   server_.set_sync_names({});
-  const auto launch = [this](SimServer::Done done) { server_.launch(false, std::move(done)); };
-  const Step erased(launch);
-  co_return co_await step(erased, limit_of(task), "start as standby");
+  const Step launch = [this](SimServer::Done done) { server_.launch(false, std::move(done)); };
+  co_return co_await step(launch, limit_of(task), "start as standby");
 }
 
 Async<void> SimPostgres::copy(ha::Task task) {
@@ -349,9 +337,8 @@ Async<void> SimPostgres::copy(ha::Task task) {
     auto stopped = co_await stop(stopping);
     if (!stopped.has_value()) co_return stopped;
   }
-  const auto begin = [this, source](SimServer::Done done) { server_.copy_from(*source, done); };
-  const Step erased(begin);
-  auto copied = co_await step(erased, step_limit, "full copy");
+  const Step begin = [this, source](SimServer::Done done) { server_.copy_from(*source, done); };
+  auto copied = co_await step(begin, step_limit, "full copy");
   if (!copied.has_value()) co_return copied;
   co_return co_await launch_standby(task);
 }
@@ -373,16 +360,14 @@ Async<void> SimPostgres::stop(ha::Task task) {
         errc::unavailable,
         "simulated PostgreSQL: not stopped, " + task.upstream.name.str() + " can't be followed");
   if (task.checkpoint_first && server_.running()) {
-    const auto begin = [this](SimServer::Done done) { server_.checkpoint(std::move(done)); };
-    const Step erased(begin);
+    const Step begin = [this](SimServer::Done done) { server_.checkpoint(std::move(done)); };
     // An error of this checkpoint does not matter, because the shutdown writes another one.
-    (void)co_await step(erased, seconds(5), "checkpoint before the stop");
+    (void)co_await step(begin, seconds(5), "checkpoint before the stop");
   }
-  const auto begin = [this, mode = task.mode](SimServer::Done done) {
+  const Step begin = [this, mode = task.mode](SimServer::Done done) {
     server_.stop(mode, std::move(done));
   };
-  const Step erased(begin);
-  co_return co_await step(erased, limit_of(task), "stop");
+  co_return co_await step(begin, limit_of(task), "stop");
 }
 
 Async<void> SimPostgres::restart(ha::Task task) {
@@ -399,9 +384,8 @@ Async<void> SimPostgres::restart(ha::Task task) {
   if (!stopped.has_value()) co_return stopped;
   server_.set_sync_names(task.sync_names);
   if (was_primary) co_return co_await launch_primary(limit_of(task), "start again");
-  const auto launch = [this](SimServer::Done done) { server_.launch(false, std::move(done)); };
-  const Step erased(launch);
-  co_return co_await step(erased, limit_of(task), "start again");
+  const Step launch = [this](SimServer::Done done) { server_.launch(false, std::move(done)); };
+  co_return co_await step(launch, limit_of(task), "start again");
 }
 
 Async<void> SimPostgres::rejoin(ha::Task task) {
@@ -456,11 +440,10 @@ Async<void> SimPostgres::rejoin(ha::Task task) {
   }
   if (whole) {
     if (server_.can_follow(*source)) co_return co_await launch_standby(task);
-    const auto begin = [this, source, keep = task.only_copy](SimServer::Done done) {
+    const Step begin = [this, source, keep = task.only_copy](SimServer::Done done) {
       server_.rewind_from(*source, done, keep);
     };
-    const Step erased(begin);
-    auto rewound = co_await step(erased, step_limit, "pg_rewind");
+    auto rewound = co_await step(begin, step_limit, "pg_rewind");
     if (rewound.has_value()) co_return co_await launch_standby(task);
     if (rewound.error().is(errc::cancelled)) co_return rewound;
     world_.trace(server_.name(), "rejoin: " + rewound.error().text() + "; now a full copy");

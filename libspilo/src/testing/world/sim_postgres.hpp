@@ -38,8 +38,6 @@ class SimPostgres final : public Postgres {
   std::string progress() const override { return doing_; }
   void run_callback(std::string action, std::string role) override;
 
-  const DynamicConfig& config() const noexcept { return config_; }
-
  private:
   using Step = std::function<void(SimServer::Done)>;
   Async<void> tell_server(std::function<void()> what, std::string name, TimePoint deadline);

@@ -74,7 +74,7 @@ void SimClock::set_drift(int parts_per_million) {
   world_.move_waits(node_);
 }
 
-SimWorld::SimWorld(std::uint64_t seed) : seed_(seed), rng_(seed), order_(rng_.fork("order")) {}
+SimWorld::SimWorld(std::uint64_t seed) : rng_(seed), order_(rng_.fork("order")) {}
 
 SimWorld::~SimWorld() {
   for (std::size_t i = 0; i < nodes_.size(); ++i) drain(NodeId(i));
@@ -168,7 +168,6 @@ bool SimWorld::run_one() {
     if (node.ready.empty() || now_ < node.paused_until || chosen-- > 0) continue;
     const auto function = std::move(node.ready.front());
     node.ready.pop_front();
-    ++functions_run_;
     mix(static_cast<std::uint64_t>(now_.time_since_epoch().count()) * 31 + i);
     if (++functions_at_this_instant_ > functions_per_instant_max)
       throw std::runtime_error(fmt::format(
@@ -188,12 +187,17 @@ bool SimWorld::run_one() {
   return false;
 }
 
-bool SimWorld::advance() {
+std::optional<TimePoint> SimWorld::next_moment() const {
   std::optional<TimePoint> next;
   if (!waits_.empty()) next = waits_.begin()->first.at;
   for (const auto& node : nodes_)
     if (!node->ready.empty())
       next = std::min(next.value_or(node->paused_until), node->paused_until);
+  return next;
+}
+
+bool SimWorld::advance() {
+  const auto next = next_moment();
   if (!next) return false;
   if (*next > now_) functions_at_this_instant_ = 0;
   now_ = std::max(now_, *next);
@@ -213,11 +217,7 @@ bool SimWorld::step() {
 void SimWorld::run_until(TimePoint end) {
   for (;;) {
     if (run_one()) continue;
-    std::optional<TimePoint> next;
-    if (!waits_.empty()) next = waits_.begin()->first.at;
-    for (const auto& node : nodes_)
-      if (!node->ready.empty())
-        next = std::min(next.value_or(node->paused_until), node->paused_until);
+    const auto next = next_moment();
     if (!next || *next > end) break;
     advance();
   }
@@ -230,11 +230,8 @@ bool SimWorld::run_until(const std::function<bool()>& condition, Duration at_mos
   while (!condition()) {
     if (now_ >= end) return false;
     if (run_one()) continue;
-    if (!waits_.empty() && waits_.begin()->first.at > end) {
-      run_until(end);
-      return condition();
-    }
-    if (!advance()) {
+    const bool is_quiet = !waits_.empty() && waits_.begin()->first.at > end;
+    if (is_quiet || !advance()) {
       run_until(end);
       return condition();
     }

@@ -98,7 +98,6 @@ class SimClock final : public Clock {
   // The monotonic clock gains (or loses) this many parts in a million from now on. Pending waits
   // are moved accordingly.
   void set_drift(int parts_per_million);
-  int drift() const noexcept { return ppm_; }
   void step_wall(std::chrono::milliseconds by) noexcept { wall_offset_ += by; }
   // Convert between this clock's time and the world's time. to_world() rounds up: at the time that
   // it returns, this clock shows `local` or later.
@@ -132,7 +131,6 @@ class SimWorld : public boost::asio::execution_context {
 
   // ---- nodes ----
   NodeId add_node(std::string name);
-  std::size_t node_count() const noexcept { return nodes_.size(); }
   const std::string& name(NodeId node) const { return at(node).name; }
   SimExecutor executor(NodeId node) noexcept { return SimExecutor(*this, node); }
   SimClock& clock(NodeId node) { return *at(node).clock; }
@@ -177,9 +175,7 @@ class SimWorld : public boost::asio::execution_context {
 
   // ---- random numbers and the record of the run ----
   Rng& rng() noexcept { return rng_; }
-  std::uint64_t seed() const noexcept { return seed_; }
   std::uint64_t hash() const noexcept { return hash_; }
-  std::uint64_t functions_run() const noexcept { return functions_run_; }
 
   // Adds a line to the record of this run. Every line goes into the hash, and to the function that
   // was given to trace_to(). Only the last lines are kept.
@@ -222,13 +218,14 @@ class SimWorld : public boost::asio::execution_context {
   Node& at(NodeId node);
   const Node& at(NodeId node) const;
   bool run_one();
+  // When the next event is due, or the next paused node can run. Nothing: all nodes are idle.
+  std::optional<TimePoint> next_moment() const;
   bool advance();
   void fire(std::map<WaitId, Wait>::iterator wait, boost::system::error_code ec);
   void move_waits(NodeId node);
   void drain(NodeId node);
   void mix(std::uint64_t value) noexcept { hash_ = (hash_ ^ value) * 0x100000001b3u; }
 
-  std::uint64_t seed_;
   Rng rng_;
   Rng order_;
   TimePoint now_{};
@@ -236,7 +233,6 @@ class SimWorld : public boost::asio::execution_context {
   std::vector<std::unique_ptr<Node>> nodes_;
   std::map<WaitId, Wait> waits_;
   std::optional<NodeId> current_;
-  std::uint64_t functions_run_ = 0;
   std::uint64_t functions_at_this_instant_ = 0;
   std::uint64_t hash_ = 0xcbf29ce484222325u;
   std::deque<std::string> lines_;

@@ -353,19 +353,17 @@ void Simulation::agent_ended(std::size_t host, std::uint64_t life, int status) {
   if (at.life != life || !at.agent) return;
   at.exit_status = status;
   world_.trace(name(host), fmt::format("agent ended with status {}", status));
-  book_.remove(name(host));
-  requests_.agent_ended(at.node);
-  at.guard->forget_agent();
-  at.home = at.server->view().home;
-  world_.crash(at.node);
-  at.agent.reset();
-  schedule_restart(host);
+  remove_agent(host);
 }
 
 void Simulation::crash_agent(std::size_t host) {
-  auto& at = *hosts_.at(host);
-  if (!at.agent) return;
+  if (!agent_runs(host)) return;
   world_.trace(name(host), "agent is killed");
+  remove_agent(host);
+}
+
+void Simulation::remove_agent(std::size_t host) {
+  auto& at = *hosts_.at(host);
   book_.remove(name(host));
   requests_.agent_ended(at.node);
   at.guard->forget_agent();

@@ -182,6 +182,7 @@ class Simulation {
   void add_host(const std::string& name);
   bool may_use_name(std::size_t host);
   void agent_ended(std::size_t host, std::uint64_t life, int status);
+  void remove_agent(std::size_t host);
   void schedule_restart(std::size_t host);
   void wake_up_host(std::size_t host);
   void start_outside();
