@@ -2,6 +2,7 @@
 // must run on only one node at a time, even if it or its agents are killed or frozen.
 #include <doctest/doctest.h>
 #include <fmt/format.h>
+#include <sqlite3.h>
 
 #include <filesystem>
 #include <fstream>
@@ -41,6 +42,17 @@ class World {
   }
 
   void freeze(const Process& agent) const { freeze_between_writes(agent, store_); }
+
+  // The creator takes the lock a moment before it records the cluster.
+  bool store_has_cluster() const {
+    sqlite3* store = nullptr;
+    sqlite3_open_v2(store_.c_str(), &store, SQLITE_OPEN_READONLY, nullptr);
+    const auto end_at_row = [](void*, int, char**, char**) { return 1; };
+    const auto* sql = "SELECT 1 FROM keys WHERE key = 'initialize' AND length(value) > 0";
+    const bool found = sqlite3_exec(store, sql, end_at_row, nullptr, nullptr) == SQLITE_ABORT;
+    sqlite3_close(store);
+    return found;
+  }
 
   std::vector<Tick> ticks() const {
     std::vector<Tick> all;
@@ -82,7 +94,7 @@ TEST_CASE("supervise_anything: one node at a time runs the program") {
   World world;
   auto n1 = world.start_agent("n1");
   REQUIRE(world.wait_for_tick_of("n1"));
-  wait_for_text(*n1, "Reloading PostgreSQL");
+  REQUIRE(wait_until([&] { return world.store_has_cluster(); }, 120s));
   auto n2 = world.start_agent("n2");
   wait_for_text(*n2, "a secondary, and following a leader (n1)");
 
@@ -132,7 +144,7 @@ TEST_CASE("supervise_anything: an agent that comes back does not run the program
   World world;
   auto agent = world.start_agent("n1");
   REQUIRE(world.wait_for_tick_of("n1"));
-  wait_for_text(*agent, "Reloading PostgreSQL");  // printed once the cluster exists
+  REQUIRE(wait_until([&] { return world.store_has_cluster(); }, 120s));
   const auto before = world.last();
   agent->end(SIGKILL);
   agent = world.start_agent("n1");

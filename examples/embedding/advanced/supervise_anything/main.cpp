@@ -12,12 +12,15 @@
 // before it starts on another. This is true even if its agent is frozen or killed, because a
 // separate keeper process ends the program when the lease expires. SIGTERM shuts down the agent and
 // the program. `spiloctl -d STORE list SCOPE` shows the nodes.
+#include <fcntl.h>
 #include <fmt/chrono.h>
 #include <fmt/format.h>
+#include <sys/file.h>
 
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/signal_set.hpp>
+#include <cstdio>
 #include <cstdlib>
 #include <exception>
 #include <string>
@@ -55,6 +58,7 @@ ha::Identity identity(const std::string& scope, const std::string& name) {
   id.scope = Scope(scope);
   id.node = NodeName(name);
   id.conn_url = fmt::format("postgres://{}:1/none", name);  // only distinguishes the nodes
+  id.copies_without_leader = true;                          // there is nothing to copy
   id.timing = {.ttl = 8s, .loop_wait = 1s, .retry_timeout = 2s};
   id.bootstrap_dcs.set("ttl", 8);
   id.bootstrap_dcs.set("loop_wait", 1);
@@ -75,6 +79,15 @@ int main(int argc, char** argv) {
     fmt::print(stderr, "usage: supervise_anything STORE_URL SCOPE NAME DIRECTORY COMMAND…\n");
     return 2;
   }
+  // The program of an earlier agent of this node can run until its deadline. This agent must not
+  // give up the leader lock before that.
+  const auto lock_file = fmt::format("{}/lock", argv[4]);
+  const int lock = ::open(lock_file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+  if (lock < 0 || ::flock(lock, LOCK_EX) != 0) {
+    std::perror(lock_file.c_str());
+    return 1;
+  }
+
   boost::asio::io_context io(1);
   SystemClock clock(io.get_executor());
   StoreRequest request;
@@ -88,7 +101,7 @@ int main(int argc, char** argv) {
     return 1;
   }
   example::Program program(
-      io.get_executor(), clock, argv[4], std::vector<std::string>(argv + 5, argv + argc));
+      io.get_executor(), clock, lock, std::vector<std::string>(argv + 5, argv + argc));
   NoPeers peers;
   NoWatchdog watchdog;
   StatusBoard board;

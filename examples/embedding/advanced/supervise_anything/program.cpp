@@ -1,14 +1,7 @@
 #include "program.hpp"
 
-#include <fcntl.h>
-#include <fmt/format.h>
 #include <poll.h>
 #include <signal.h>
-#include <unistd.h>
-
-#include <cerrno>
-#include <cstring>
-#include <fstream>
 
 #include "spilo/model/codec.hpp"
 
@@ -24,20 +17,13 @@ namespace {
 // here, so it can be any number.
 constexpr const char* system_id = "7000000000000000001";
 
-Error system_error(const std::string& what) {
-  return Error(errc::command_failed, fmt::format("{}: {}", what, std::strerror(errno)));
-}
-
 }  // namespace
 
 Program::Program(boost::asio::any_io_executor executor,
                  Clock& clock,
-                 std::string directory,
+                 int lock,
                  std::vector<std::string> command)
-    : clock_(clock),
-      directory_(std::move(directory)),
-      command_(std::move(command)),
-      keeper_end_(std::move(executor)) {}
+    : clock_(clock), lock_(lock), command_(std::move(command)), keeper_end_(std::move(executor)) {}
 
 // ---- spilo::Guard -------------------------------------------------------------------------------
 
@@ -61,7 +47,7 @@ Result<void> Program::stand_down() {
 Async<NodeView> Program::observe(TimePoint) {
   NodeView view;
   view.observed_at = clock_.now();
-  if (!leads_ && ::access((directory_ + "/member").c_str(), F_OK) != 0) co_return view;  // no data
+  if (!is_member_) co_return view;  // no data
   view.data_dir = NodeView::DataDir::initialized;
   view.system_id = SystemId(system_id);
   view.timeline = view.control_timeline = TimelineId{1};
@@ -87,8 +73,10 @@ Async<void> Program::perform(ha::Task task) {
   Result<void> done;
   switch (task.kind) {
     case TaskKind::start:
-      if (!task.as_primary) co_return follow(task);
-      done = co_await start();
+      if (task.as_primary)
+        done = co_await start();
+      else
+        follow(task);
       break;
     case TaskKind::bootstrap:
     case TaskKind::promote:
@@ -104,13 +92,9 @@ Async<void> Program::perform(ha::Task task) {
     case TaskKind::clone:
     case TaskKind::rejoin:
     case TaskKind::follow:
-      done = follow(task);
+      follow(task);
       break;
     case TaskKind::reload:
-      // The agent requests a reload only when the store has the cluster's configuration. So now the
-      // cluster exists, and this node can be marked as a member. Earlier would be wrong: a node
-      // that failed while it created the cluster must be able to create it again.
-      done = join_cluster();
       break;
   }
   co_return done;
@@ -129,15 +113,9 @@ Result<void> Program::kill_now() {
 Async<void> Program::start() {
   if (clock_.now() >= may_run_until_)
     co_return Error(errc::session_lost, "start: the lease has expired");
-  const std::string lock_file = directory_ + "/lock";
-  const int lock = ::open(lock_file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-  if (lock < 0) co_return system_error("can't open " + lock_file);
-  // A program that an earlier agent of this node has started might still run until its own
-  // deadline. Its keeper has the lock until then.
-  const auto end = keeper_.start({.words = command_, .lock = lock});
-  ::close(lock);
+  const auto end = keeper_.start({.words = command_, .lock = lock_});
   if (end.has_error()) co_return end.error();
-  leads_ = true;
+  is_member_ = leads_ = true;
   follows_ = stopped_in_order_ = false;
   keeper_end_.assign(*end);
   keeper_end_.async_wait(boost::asio::posix::stream_descriptor::wait_read,
@@ -165,20 +143,11 @@ Async<void> Program::stop(Duration patience) {
   co_return Result<void>();
 }
 
-Result<void> Program::follow(const ha::Task& task) {
+void Program::follow(const ha::Task& task) {
   leads_ = false;
-  follows_ = true;
+  is_member_ = follows_ = true;
   const auto at = codec::parse_conn_url(task.upstream.conn_url);
   upstream_ = at ? codec::to_text(*at) : "";
-  return join_cluster();
-}
-
-// Remembers on disk that this node belongs to an existing cluster.
-Result<void> Program::join_cluster() const {
-  std::ofstream file(directory_ + "/member");
-  file << system_id << '\n';
-  if (!file.flush()) return system_error("can't write " + directory_ + "/member");
-  return {};
 }
 
 void Program::keeper_ended() {

@@ -18,12 +18,10 @@ namespace example {
 
 class Program final : public spilo::Postgres, public spilo::Guard {
  public:
-  // `directory` must exist, and no other node may use it. It contains a file that marks the node as
-  // a member of a cluster, and a lock file. The lock prevents two programs of this node from
-  // running at the same time.
+  // `lock`: a file that this process has locked. The keeper shares that lock until the program ends.
   Program(boost::asio::any_io_executor executor,
           spilo::Clock& clock,
-          std::string directory,
+          int lock,
           std::vector<std::string> command);
 
   // ---- spilo::Postgres ----
@@ -58,15 +56,15 @@ class Program final : public spilo::Postgres, public spilo::Guard {
  private:
   spilo::Async<void> start();
   spilo::Async<void> stop(spilo::Duration patience);
-  spilo::Result<void> follow(const spilo::ha::Task& task);
-  spilo::Result<void> join_cluster() const;
+  void follow(const spilo::ha::Task& task);
   void keeper_ended();
 
   spilo::Clock& clock_;
-  std::string directory_;
+  int lock_;
   std::vector<std::string> command_;
   spilo::Keeper keeper_;
   boost::asio::posix::stream_descriptor keeper_end_;
+  bool is_member_ = false;  // it has created the cluster, or has joined it
   bool leads_ = false;
   spilo::TimePoint may_run_until_ = spilo::TimePoint::max();
   bool follows_ = false;
