@@ -181,6 +181,7 @@ class Store {
 
   // Optional, for a store whose watch delivers values. Call it when changed_since(seen) has returned
   // `reported`. Returns all writes between the two in their order, without a call to the server.
+  // A key that was written several times may have only its last value.
   // Empty: a key was deleted, or the store does not know all changes. The caller must then read.
   virtual std::vector<Entry> reported_writes(Index /*seen*/, Index /*reported*/) { return {}; }
 };
