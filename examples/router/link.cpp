@@ -67,6 +67,25 @@ void read_announcement(const std::string& payload, Link::Report& report) try {
   report.seen.hold_limit.reset();
 }
 
+// A spare would count against a CONNECTION LIMIT, and a login trigger can't write on a standby.
+constexpr const char* find_unfit_for_spares =
+    "SELECT true, rolname FROM pg_roles WHERE rolconnlimit >= 0 UNION ALL "
+    "SELECT false, datname FROM pg_database d "
+    "WHERE datconnlimit >= 0 OR to_json(d) ->> 'dathasloginevt' = 'true'";
+
+std::shared_ptr<const proxy::Handover> read_handover(const std::string& payload,
+                                                     Session& session) try {
+  proxy::Handover handover;
+  for (const auto& server : YAML::Load(payload))
+    handover.candidates.insert({server["host"].as<std::string>(), server["port"].as<int>()});
+  if (handover.candidates.empty()) return nullptr;
+  for (const auto& row : session.query(find_unfit_for_spares))
+    (row.at(0) == "t" ? handover.unfit_roles : handover.unfit_databases).insert(row.at(1));
+  return std::make_shared<const proxy::Handover>(std::move(handover));
+} catch (const YAML::Exception&) {
+  return nullptr;
+}
+
 // The advisory locks of the protocol. Those with a higher first key name the stuck sessions.
 constexpr int first_key = 1936746860;
 enum class Lock {
@@ -224,6 +243,7 @@ class Link::Observer {
     report_.seen.hold_limit.reset();
     report_.no_terminate = false;
     report_.survey = 0;
+    report_.handover.reset();
     report_.leeway = {};
     report_.others_restore = false;
     unsurveyed_ = busy_ = false;
@@ -256,7 +276,9 @@ class Link::Observer {
       if (report_.others_restore) report_.others_restore = do_others_work(false, session);
       session.show_rotation(orders_.account);
       const auto row = session.query(question).at(0);
+      const auto handover = report_.handover;
       if (is_notified(session) || row.at(0) != "t") return;
+      if (report_.handover != handover) continue;  // a hold may have begun during its query
 
       const bool standby = row.at(1) == "t";
       if (!standby && !std::exchange(listening, true)) {
@@ -444,10 +466,14 @@ class Link::Observer {
     if (!leeway.blockers.empty()) leeway.blockers_read = now;
   }
 
+  // Returns true if a hold is announced.
   bool is_notified(Session& session) {
-    const auto payload = session.notification("spilo_hold");
-    if (payload) read_announcement(*payload, report_);
-    return payload.has_value();
+    const auto payloads = session.take_notifications();
+    if (const auto found = payloads.find("spilo_survey"); found != payloads.end())
+      report_.handover = read_handover(found->second, session);
+    const auto found = payloads.find("spilo_hold");
+    if (found != payloads.end()) read_announcement(found->second, report_);
+    return found != payloads.end();
   }
 
   bool is_asked_for_roles() const {
@@ -499,7 +525,8 @@ class Link::Observer {
     if (changed || draining || before.seen.hold_limit != report_.seen.hold_limit ||
         before.others_restore != report_.others_restore || before.logins != report_.logins ||
         before.resumption != report_.resumption || before.survey != report_.survey ||
-        before.role_question != report_.role_question || before.shortages != report_.shortages)
+        before.role_question != report_.role_question || before.shortages != report_.shortages ||
+        before.handover != report_.handover)
       shared_->on_change();
   }
 

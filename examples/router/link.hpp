@@ -30,6 +30,7 @@ class Link {
     long role_question = 0;                // the last one before `logins` was read
     Endpoint address;                      // the one of `addresses` that has answered
     int survey = 0;  // the number of the running one, unique among all links; 0: none
+    std::shared_ptr<const proxy::Handover> handover;  // that the last survey has announced
     // About the last hold:
     bool no_terminate = false;
     bool quiet = false;  // no router has ACTIVE
@@ -62,7 +63,7 @@ class Link {
   void confirm(const proxy::Progress::Survey& survey);
   // Makes the leader's link read the roles soon, if the number is new.
   void ask_for_roles(long question);
-  // Tells the other routers whether this one brings sessions to the leader.
+  // Tells the agent and the other routers whether this one logs in for its sessions.
   void note_restores(bool restores);
   // Ends the status `resuming`, after a short wait for this number of routers. The wait for a router
   // that makes progress can last until `latest`.

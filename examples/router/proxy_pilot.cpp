@@ -15,11 +15,15 @@ proxy::Upstream upstream_of(const Link::Report& report, bool alive) {
                          .start = report.start,
                          .position = static_cast<std::uint64_t>(report.seen.position),
                          .free = report.free_connections,
+                         .used = report.connection_limit - report.free_connections,
                          .reserve = report.reserve(),
                          .shortages = report.shortages};
   if (!report.addresses.empty() && !report.addresses.contains(server.address))
     server.address = *report.addresses.begin();
-  if (report.seen.status == Observation::Status::primary) server.survey = report.survey;
+  if (report.seen.status == Observation::Status::primary) {
+    server.survey = report.survey;
+    server.handover = report.handover;
+  }
   if (report.seen.status != Observation::Status::stopping) return server;
   server.hold = report.hold;
   server.quiet = report.quiet;

@@ -98,12 +98,13 @@ Session::Table Session::query(const std::string& statement) {
   return table;
 }
 
-std::optional<std::string> Session::notification(std::string_view channel) {
+std::map<std::string, std::string> Session::take_notifications() {
+  std::map<std::string, std::string> payloads;
   while (auto* next = PQnotifies(connection_.get())) {
     const std::unique_ptr<PGnotify, decltype(&PQfreemem)> message(next, PQfreemem);
-    if (message->relname == channel) return message->extra;
+    payloads[message->relname] = message->extra;
   }
-  return std::nullopt;
+  return payloads;
 }
 
 bool Session::wait(short event, Duration limit) const {

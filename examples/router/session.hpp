@@ -4,8 +4,8 @@
 #include <libpq-fe.h>
 
 #include <functional>
+#include <map>
 #include <memory>
-#include <optional>
 
 #include "settings.hpp"
 
@@ -23,9 +23,8 @@ class Session {
 
   Table query(const std::string& statement);
   bool is_true(const std::string& statement) { return query(statement).at(0).at(0) == "t"; }
-  // The payload of a notification on this channel that has arrived during a query. Drops the earlier
-  // ones of other channels.
-  std::optional<std::string> notification(std::string_view channel);
+  // The payloads of the notifications that have arrived during queries: the last one of each channel.
+  std::map<std::string, std::string> take_notifications();
   int socket() const { return PQsocket(connection_.get()); }
   std::string address() const { return PQhostaddr(connection_.get()); }
   bool idle() const { return PQtransactionStatus(connection_.get()) == PQTRANS_IDLE; }

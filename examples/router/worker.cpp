@@ -98,9 +98,10 @@ class Worker {
     steer_poolers(routes, reports, alive);
     const auto progress = proxy_.progress();
     confirm_holds(routes, reports, progress);
+    // The agent looks for WORKING when it has the answer to its survey.
+    resume_leader(routes, reports, progress);
     for (const auto& [endpoint, survey] : progress.surveys)
       if (links_.contains(endpoint)) links_.at(endpoint).confirm(survey);
-    resume_leader(routes, reports, progress);
     for (const auto& member : members_.all())
       if (member.leads()) links_.at(member.endpoint).ask_for_roles(progress.role_question);
     forget_departed(routes, reports, progress);
@@ -109,7 +110,9 @@ class Worker {
 
     if (stop_at_ && (now >= *stop_at_ || !has_clients())) return loop_.stop();
     if (retired_at_ && proxy_.is_idle()) return loop_.stop();
-    auto next = std::min(routing_.deadline(), stop_at_ ? now + Duration(100) : next_chores_);
+    // Spares wait for the positions of the candidates, whose links do not announce them.
+    const bool polls = stop_at_ || progress.opens_spares;
+    auto next = std::min(routing_.deadline(), polls ? now + Duration(100) : next_chores_);
     for (const auto& pooler : poolers_) next = std::min(next, pooler.deadline());
     if (nodes_) next = std::min(next, watch_for_promotion(now));
     timer_.expires_at(next);
@@ -234,7 +237,7 @@ class Worker {
     for (const auto& [endpoint, report] : reports) {
       const auto status = report.seen.status;
       if (status == Observation::Status::stopping && report.routers > 0) routers_ = report.routers;
-      links_.at(endpoint).note_restores(progress.restores);
+      links_.at(endpoint).note_restores(progress.restores || progress.opens_spares);
       if (status == Observation::Status::resuming && progress.resumed == report.resumption)
         links_.at(endpoint).resume(report.resumption, routers_, routing_.deadline() - to_resume);
     }

@@ -270,25 +270,35 @@ def latencies(command: list[str], meanwhile: Callable[[], float]) -> tuple[list[
 
 
 def switchover() -> None:
-    def longest_wait(sessions: int) -> tuple[float, int]:
+    def longest_wait(sessions: int, named: bool) -> tuple[float, int]:
         wait_until(lambda: all(it["State"] in ("running", "streaming") for it in members()))
         port = leader()[0]
 
         def switch() -> float:
             wait_until(lambda: count_sessions(port, "query ~ 'lines'") == sessions)
             time.sleep(2)
+            standby = next(it["Member"] for it in members() if it["Role"] != "Leader")
             began = time.time()
-            run("spiloctl", "-c", "n1.yml", "switchover", "--force")
+            run(
+                "spiloctl",
+                "-c",
+                "n1.yml",
+                "switchover",
+                "--force",
+                *["--candidate", standby] * named,
+            )
             return began
 
         script = f"SELECT count(*) FROM lines;\n\\sleep {PAUSE_MS} ms"
         times, closed = latencies(target.pgbench(script, "-M", "prepared", "-c", sessions), switch)
         return (times[-1] - PAUSE_MS) / 1000, closed
 
+    count = OPTIONS.sessions
     with router(True) as target:
-        few, many = longest_wait(OPTIONS.sessions // 10), longest_wait(OPTIONS.sessions)
-    what = f"longest wait in a switchover, {OPTIONS.sessions} sessions; {few[1] + many[1]} closed"
-    show(what, many[0], few[0], "s", "a tenth of the sessions")
+        for named, how in (True, "with"), (False, "without"):
+            few, many = longest_wait(count // 10, named), longest_wait(count, named)
+            what = f"switchover {how} candidate, {count} sessions; {few[1] + many[1]} closed"
+            show(what, many[0], few[0], "s", "a tenth of the sessions")
 
 
 def cores() -> None:

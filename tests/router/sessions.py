@@ -121,6 +121,30 @@ def survey(count: int) -> None:
         client.close()
 
 
+def spares(count: int) -> None:
+    """Sessions log in before the promotion, unless their role has a connection limit."""
+    do("create_counted_role")
+    clients = [prepared([f"SET a.b = {number}"], 1 + number % 2) for number in range(20)]
+    counted = prepared(["SET a.b = 20"], user="counted", password="x")
+    for event in "switch_over 1", "switch_to_next_node":
+        do(event)
+        for number, client in enumerate([*clients, counted]):
+            expect(client.ask("SELECT txid_current() > 0"), "t", "the session can write")
+            expect(client.ask("SHOW a.b"), str(number))
+            expect(client.reported["in_hot_standby"], "off")
+        expect([do(f"logins_before_promotion {role}") for role in ("app", "counted")], ["20", "0"])
+        soon(lambda: do("sessions_on_standbys"), 0)
+
+    # These standbys may have another role or database of the same name.
+    do("on_replicas pg_wal_replay_pause")
+    clients[0].ask("SELECT txid_current()")
+    late = prepared(["SET a.b = 21"])
+    do("switch_over_with_paused_replay")
+    expect([late.ask("SHOW a.b"), do("logins_before_promotion app")], ["21", "20"])
+    for client in *clients, counted, late:
+        client.close()
+
+
 def without_module(count: int) -> None:
     """A server without the module relays sessions, but none moves to it or from it."""
     client = prepared(["SET a.b = 1"])

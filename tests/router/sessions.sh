@@ -67,6 +67,30 @@ last_change() {
 }
 step_session_survey() { check_sessions survey; }
 
+create_counted_role() {
+  need sql "$LEADER" "CREATE ROLE counted LOGIN PASSWORD 'x' CONNECTION LIMIT 5"
+}
+switch_to_next_node() {
+  local node
+  for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || break; done
+  operate switchover --force --candidate "$node"
+}
+switch_over_with_paused_replay() {
+  switch_to_next_node
+  on_replicas pg_wal_replay_resume
+}
+logins_before_promotion() { # a standby has no WAL writer
+  sql "$LEADER" "SELECT count(*) FROM pg_stat_activity WHERE usename = '$1' AND backend_start <
+    (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter')"
+}
+sessions_on_standbys() {
+  local node
+  for node in "${NODES[@]}"; do
+    sql "$node" "SELECT pid FROM pg_stat_activity WHERE usename = 'app' AND pg_is_in_recovery()"
+  done | awk 'NF { ++count } END { print count + 0 }'
+}
+step_spares() { check_sessions spares; }
+
 restart_agent() { node_kill "$1" TERM && node_gone "$1" && node_start "$1" && soon is_healthy; }
 switch_to_node_without_module() {
   for PLAIN in "${NODES[@]}"; do [ "$PLAIN" = "$LEADER" ] || break; done

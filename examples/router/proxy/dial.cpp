@@ -27,12 +27,11 @@ bool is_passing(const Refusal& refusal) {
 }  // namespace
 
 bool Dial::advance(bool may_connect) {
-  const auto& servers = hub_.plan.route(service_).servers;
-  if (!may_connect || (backend.stream && !servers.contains(backend.endpoint))) {
+  if (!may_connect || (backend.stream && !servers().contains(backend.endpoint))) {
     disconnect();
     failing_since_.reset();
   }
-  if (!may_connect || servers.empty()) return false;
+  if (!may_connect || servers().empty()) return false;
   if (ready_) return true;
   if (!backend.stream && !hub_.reached(next_attempt_)) return false;
 
@@ -58,7 +57,7 @@ bool Dial::advance(bool may_connect) {
 }
 
 bool Dial::awaits_room(const Refusal& refusal) {
-  if (refusal.code != "53300" || purpose_ == For::trial) return false;
+  if (refusal.code != "53300" || purpose_ == For::trial || purpose_ == For::spare) return false;
   // These two functions of PostgreSQL check the limits of a role and of a database.
   const auto routine =
       ServerError(refusal.original.substr(refusal.original.empty() ? 0 : 5)).routine;
@@ -85,9 +84,15 @@ void Dial::retry(const std::string& cause) {
   const auto server = describe({backend.endpoint});
   disconnect();
   if (!failing_since_) failing_since_ = now;
-  if (now - *failing_since_ >= longest_failure)
+  if (now - *failing_since_ >= longest_failure || purpose_ == For::spare)
     throw Refusal("08006", fmt::format("the router can't connect to {}: {}", server, cause));
   hub_.review_by(next_attempt_ = now + between_attempts);
+}
+
+void Dial::take_over(Dial& spare) {
+  backend = std::move(spare.backend);
+  backend.stream->owner = &owner_;
+  login.emplace(std::move(*spare.login));
 }
 
 void Dial::disconnect() {
@@ -102,9 +107,9 @@ void Dial::disconnect() {
 
 // Returns false if too many other clients log in.
 bool Dial::connect() {
-  const auto& servers = hub_.plan.route(service_).servers;
-  const auto turn = reads(service_) ? hub_.read_turn++ % servers.size() : 0;
-  backend.endpoint = *std::next(servers.begin(), static_cast<long>(turn));
+  const auto turn = reads(service_) ? hub_.read_turn++ % servers().size() : 0;
+  backend.endpoint = *std::next(servers().begin(), static_cast<long>(turn));
+  if (purpose_ == For::move && hub_.spares.hand_to(*this, identity_, backend.endpoint)) return true;
   if (purpose_ == For::waking && !has_met_own_limit) take_connection(hub_, backend.endpoint);
   if (purpose_ == For::new_session) {
     auto& room = hub_.rooms[backend.endpoint];

@@ -19,22 +19,32 @@ struct Backend {
 class Dial {
  public:
   // A new session must leave room for the routers: see connection_limit_sql.
-  enum class For { new_session, move, waking, trial };
+  enum class For { new_session, move, waking, trial, spare };
 
   Dial(Hub& hub, Task& owner, Service service, const Identity& identity, For purpose)
       : hub_(hub), owner_(owner), service_(service), identity_(identity), purpose_(purpose) {}
+  // For a spare: makes one attempt at this server.
+  Dial(Hub& hub, Task& owner, const Identity& identity, const Endpoint& server)
+      : Dial(hub, owner, Service::session, identity, For::spare) {
+    own_servers_ = {server};
+  }
 
   // `may_connect`: the route's servers take this login now. Returns true when the login is complete.
   // Throws a Refusal if the server refuses, or fails for some seconds.
   bool advance(bool may_connect);
   // Closes the connection, so that advance() makes another.
   void retry(const std::string& cause);
+  // Takes the complete login of a spare with the same identity.
+  void take_over(Dial& spare);
 
   Backend backend;
   std::optional<ServerLogin> login;
   bool has_met_own_limit = false;  // the CONNECTION LIMIT of its role or database
 
  private:
+  const Endpoints& servers() const {
+    return purpose_ == For::spare ? own_servers_ : hub_.plan.route(service_).servers;
+  }
   bool connect();
   bool awaits_room(const Refusal& refusal);
   void negotiate();
@@ -48,6 +58,7 @@ class Dial {
   Service service_;
   const Identity& identity_;
   For purpose_;
+  Endpoints own_servers_;
   // The query for the number of free connections.
   struct Count {
     std::optional<long> left;

@@ -7,6 +7,7 @@
 
 #include "proxy/plan.hpp"
 #include "proxy/secrets.hpp"
+#include "proxy/spares.hpp"
 #include "proxy/state.hpp"
 #include "proxy/stream.hpp"
 
@@ -111,6 +112,7 @@ struct Hub {
   std::map<std::pair<Service, std::optional<Endpoint>>, Seats> rests;  // no server: they sleep
   std::unordered_set<Relay*> senders;  // their clients may not have acknowledged all bytes
 
+  Spares spares{*this};
   std::map<std::string, std::unique_ptr<Relay>> relays;  // by the client's cancel key
   std::list<std::unique_ptr<Task>> others;
 };

@@ -107,6 +107,7 @@ bool Relay::can_sleep() const {
 }
 
 void Relay::fall_asleep() {
+  hub_.spares.forget(client_.identity);
   backend_.stream->out += message('X');
   say_farewell(hub_, std::move(backend_.stream));
   leave_server(Absence::Cause::sleep);

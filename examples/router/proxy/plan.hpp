@@ -34,12 +34,18 @@ struct Leeway {
   bool operator==(const Leeway&) const = default;
 };
 
+// A switchover that the primary's agent has announced.
+struct Handover {
+  Endpoints candidates;
+  std::set<std::string> unfit_roles, unfit_databases;  // their sessions get no spares
+};
+
 struct Upstream {
   Endpoint address;            // numeric
   bool alive = false;          // it has answered lately
   std::string start{};         // as SessionState::server_start()
   std::uint64_t position = 0;  // that its WAL has reached
-  long free = 0;               // connections for clients
+  long free = 0, used = 0;     // connections for clients
   long reserve = 0;            // with fewer free ones, idle sessions sleep
   long shortages = 0;          // counts the observations with fewer
   // During a hold of this server:
@@ -49,6 +55,7 @@ struct Upstream {
   Leeway leeway{};
   // The number of the survey that runs on this server; 0: there is none.
   int survey = 0;
+  std::shared_ptr<const Handover> handover{};  // each announcement has an object of its own
   bool operator==(const Upstream&) const = default;
 };
 
@@ -126,6 +133,7 @@ struct Progress {
   int resumed = 0;                     // the last Plan::resuming that is done
   long role_question = 0;              // counts the logins that need a newer Plan::logins
   bool restores = false;               // sessions are on their way to the primary, and advance
+  bool opens_spares = false;
   Endpoints used;
   bool operator==(const Progress&) const = default;
 };

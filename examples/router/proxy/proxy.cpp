@@ -182,6 +182,7 @@ class Proxy::Loop {
     for (const auto& arrival : arrivals_) ++counts.ports[arrival->service()].waiting;
     trials_.amend(progress);
     progress.restores = restores(progress);
+    progress.opens_spares = hub_.spares.tend();
     if (hub_.progress.restores && !progress.restores) hub_.review_soon();  // for the arrivals
     for (auto& [endpoint, drain] : progress.drains) limit_names(drain.stuck);
     for (auto& [endpoint, survey] : progress.surveys) limit_names(survey.stuck);

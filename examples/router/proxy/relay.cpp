@@ -63,6 +63,7 @@ void Relay::join_server() {
   last_answer_ = clock_now();
   run_ = hub_.run_of(backend_.state);
   sent_after_ = run_->position;
+  joined_at_ = std::max(run_->position, backend_.state.position().lsn);
   note_position();
 }
 
@@ -260,6 +261,7 @@ void Relay::close(Reason reason, const std::string& detail) {
 void Relay::end(std::string_view code, const std::string& text, std::optional<Failure> failure) {
   finished = true;
   stir();
+  hub_.spares.forget(client_.identity);
   const bool tells = !code.empty() && !conversation_.within_answer();
   const bool runs = conversation_.unanswered();
   auto fatal = tells ? error_message("FATAL", code, text) : "";

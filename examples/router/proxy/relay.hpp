@@ -49,6 +49,7 @@ class Relay final : public Task {
   Service service() const { return client_.service; }
   const Backend& backend() const { return backend_; }
   const Identity& identity() const { return client_.identity; }
+  std::uint64_t joined_at() const { return joined_at_; }
   int process() const { return static_cast<int>(Reader(backend_.cancel_key).int32()); }
 
  private:
@@ -164,6 +165,7 @@ class Relay final : public Task {
   std::unique_ptr<Absence> absence_;  // set while there is no server connection
   Remainder remainder_;
   std::shared_ptr<Run> run_;
+  std::uint64_t joined_at_ = 0;   // the WAL position when the session came to its server
   std::uint64_t sent_after_ = 0;  // the WAL had reached this position before each open request
   bool must_not_repeat_ = false;  // the open requests
   std::list<Relay*>::iterator awake_;

@@ -159,6 +159,8 @@ struct Task {
   // Zero: no fence.
   std::uint64_t fences = 0;
   HoldMode hold = HoldMode::none;  // for stop and restart
+  // For the stop of a handover: the conn_url of each member that may lead next.
+  std::vector<std::string> candidates;
   // For follow with `fences`: first stream from `upstream`, a standby, up to this position. Zero:
   // no WAL is fetched.
   Lsn fetches_until{};

@@ -114,11 +114,15 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
 
 void hand_over(Plan& plan, const NodeName& named, HoldMode hold) {
   owned(plan.memory).handover = Handover{.candidate = named, .started = plan.now};
-  plan.start(Task{
+  Task stop{
       .kind = TaskKind::stop,
       .checkpoint_first = true,
       .reason = "the lock is handed over to " + (named.empty() ? "another member" : named.str()),
-      .hold = hold});
+      .hold = hold};
+  for (const auto* member : other_members(plan))
+    if (named.empty() ? is_eligible(member->tags) : member->name == named)
+      stop.candidates.push_back(member->conn_url);
+  plan.start(std::move(stop));
 }
 
 bool switchover(Plan& plan) {

@@ -6,6 +6,7 @@
 #include <chrono>
 
 #include "base/answer_due.hpp"
+#include "model/codec.hpp"
 #include "routers/router_database.hpp"
 #include "routers/session_survey.hpp"
 
@@ -26,6 +27,8 @@ constexpr Duration hold_lease_margin = 500ms;
 constexpr Duration silent_holder_limit = 5s;
 // After drain_timeout, the agent waits in such steps while a router asks for time.
 constexpr Duration drain_extension = 250ms;
+// With the drain, this stays below the 20 s for which POST /switchover waits.
+constexpr Duration longest_preparation = 15s;
 
 // The result has no query text, because GET /why shows it without a login.
 constexpr const char* long_transactions_sql = R"(
@@ -100,6 +103,20 @@ std::string count_serving_routers() {
       serving_routers_sql, hold_lock_class, serving_lock, router_database, owned_by_superuser);
 }
 
+std::string announce_survey(const std::vector<std::string>& candidates) {
+  // Each session costs a login on each candidate, and an election among more has too many losers.
+  if (candidates.empty() || candidates.size() > 2) return "NOTIFY spilo_survey";
+  json::Array payload;
+  for (const auto& url : candidates) {
+    const auto address = codec::parse_conn_url(url).value_or(codec::HostPort());
+    auto server = json::Value::object();
+    server.set("host", address.host);
+    server.set("port", address.port);
+    payload.push_back(std::move(server));
+  }
+  return "NOTIFY spilo_survey, " + sql_literal(json::dump(json::Value(std::move(payload))));
+}
+
 // Each router looks for SURVEY once a second. `wake` is a statement that spares this wait, or empty.
 Async<SessionSurvey> run_survey(Clock& clock,
                                 ConnectParams login,
@@ -143,9 +160,11 @@ Async<SessionSurvey> survey_sessions(Clock& clock, ConnectParams login, TimePoin
   co_return co_await run_survey(clock, std::move(login), std::string(), deadline);
 }
 
-Async<void> Hold::prepare(std::optional<PostmasterFile> postmaster) {
+Async<void> Hold::prepare(std::optional<PostmasterFile> postmaster,
+                          std::vector<std::string> candidates) {
   // While a standby drains, the routers send new transactions to other servers.
   if (mode_ == ha::HoldMode::none || !primary_) co_return Result<void>{};
+  const auto began = server_.clock.now();
   const auto routers = co_await serving_routers();
   const bool routed = routers.has_value() && *routers > 0;
   const bool waits = routed || mode_ == ha::HoldMode::no_terminate;
@@ -157,9 +176,36 @@ Async<void> Hold::prepare(std::optional<PostmasterFile> postmaster) {
   auto login = server_.session.params(*postmaster, true);
   const auto end = within_lease(server_.clock.now() + configured(drain_timeout));
   const auto surveyed =
-      co_await run_survey(server_.clock, std::move(login), std::string("NOTIFY spilo_survey"), end);
+      co_await run_survey(server_.clock, std::move(login), announce_survey(candidates), end);
   if (surveyed.has_error()) server_.log.debug("no survey of sessions: {}", surveyed.error().text());
+  if (!candidates.empty()) {
+    const auto waited =
+        co_await await_spares(began + longest_preparation - configured(long_transaction_timeout));
+    // Other transactions have become long meanwhile.
+    if (waited.value()) co_return co_await await_long_transactions(waits);
+  }
   co_return co_await stop_despite(std::string());
+}
+
+// Returns true if it has waited.
+Async<bool> Hold::await_spares(TimePoint end) {
+  auto& clock = server_.clock;
+  int round = 1;
+  for (; clock.now() < within_lease(end); ++round) {
+    const auto working = co_await routers_work();
+    if (!working.value()) break;
+    if (round == 10) say("waiting until the routers have logged in on the next primary");
+    const bool slept = co_await sleep_until(clock, within_lease(clock.now() + round * 2ms));
+    if (!slept) break;
+  }
+  co_return round > 1;
+}
+
+// False if the server does not answer.
+Async<bool> Hold::routers_work() {
+  auto question = fmt::format(working_routers_sql, router_database, hold_lock_class);
+  const auto working = co_await server_.session.ask(std::move(question), answer_deadline());
+  co_return working.has_value() && count_in(*working, 0) > 0;
 }
 
 Async<void> Hold::await_long_transactions(bool waits) {
@@ -291,10 +337,8 @@ Async<void> Hold::await_routers() {
   const auto latest = began + longest_drain();
   for (auto end = began + configured(drain_timeout);;) {
     if (clock.now() + 2ms > end && end < latest && answer_deadline() > clock.now()) {
-      auto question = fmt::format(working_routers_sql, router_database, hold_lock_class);
-      const auto working = co_await server_.session.ask(std::move(question), answer_deadline());
-      if (working.has_value() && count_in(*working, 0) > 0)
-        end = std::min<TimePoint>(clock.now() + drain_extension, latest);
+      const auto working = co_await routers_work();
+      if (working.value()) end = std::min<TimePoint>(clock.now() + drain_extension, latest);
     }
 
     const auto until = within_lease(end);

@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "ha/task.hpp"
 #include "model/hold_times.hpp"
@@ -29,8 +30,10 @@ class Hold {
       : server_(server), mode_(mode), primary_(primary) {}
 
   // Does the work that shortens the drain while all clients still work. Names the long transactions,
-  // and gives them time to end. Lets the routers read the state of their sessions.
-  Async<void> prepare(std::optional<PostmasterFile> postmaster);
+  // and gives them time to end. Lets the routers check their sessions, and log in for them on
+  // the `candidates` of a handover.
+  Async<void> prepare(std::optional<PostmasterFile> postmaster,
+                      std::vector<std::string> candidates);
   // Begins the hold, and waits until no router has an open transaction.
   Async<void> drain(PostmasterFile postmaster);
   // After drain(): the sessions that the routers will close. Empty: none.
@@ -38,6 +41,8 @@ class Hold {
 
  private:
   Async<void> await_long_transactions(bool waits);
+  Async<bool> await_spares(TimePoint end);
+  Async<bool> routers_work();
   Async<std::string> long_transactions();
   Async<std::string> stuck_sessions();
   Async<int> serving_routers();

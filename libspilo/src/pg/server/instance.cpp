@@ -427,7 +427,7 @@ bool PgController::Impl::only_read_from() {
 
 Async<void> PgController::Impl::stop_in_order(ha::Task task) {
   Hold hold(for_holds, task.hold, !postmaster.is_standby());
-  const auto awaited = co_await hold.prepare(postmaster.live());
+  const auto awaited = co_await hold.prepare(postmaster.live(), task.candidates);
   if (awaited.has_error() && task.hold == ha::HoldMode::no_terminate) ++work_check.stops.called_off;
   if (awaited.has_error()) co_return awaited.error();
 
@@ -518,7 +518,7 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   }
 
   Hold hold(for_holds, task.hold, !standby);
-  const auto awaited = co_await hold.prepare(postmaster.live());
+  const auto awaited = co_await hold.prepare(postmaster.live(), task.candidates);
   if (awaited.has_error() && task.hold == ha::HoldMode::no_terminate) ++work_check.stops.called_off;
   if (awaited.has_error()) co_return awaited.error();
 
