@@ -96,6 +96,38 @@ TEST_CASE("new cluster: no client connects before the creation is complete") {
   CHECK(node.value("SELECT count(*) FROM filled") == "1");
 }
 
+TEST_CASE("new cluster: commits wait from the public start, unless the user has own names") {
+  Bench bench;
+  Node node(bench, "n1");
+  const ha::Task task{.kind = ha::TaskKind::bootstrap, .sync_names = {.count = 1}};
+  auto first = to_text(task.sync_names);
+  std::string later;
+  SUBCASE("without own names") {}
+  SUBCASE("with own names") {
+    first = later = "mine";
+    node.options.parameters = json::Value::object();
+    node.options.parameters.set("synchronous_standby_names", later);
+  }
+  node.agent();
+  REQUIRE_OK(node.perform(task));
+  CHECK(node.value("SHOW synchronous_standby_names") == first);
+
+  node.controller->configure(DynamicConfig());
+  REQUIRE_OK(node.perform(ha::TaskKind::reload));
+  CHECK(node.value("SHOW synchronous_standby_names") == later);
+}
+
+TEST_CASE("new cluster: post_bootstrap waits for no standby, even without PGOPTIONS") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.options.post_bootstrap =
+      fmt::format("sh -c 'PGOPTIONS= {}/psql -wX -U super postgres -c \"CREATE TABLE filled ()\"'",
+                  programs_directory());
+  node.agent();
+  node.use_synchronous_mode();
+  REQUIRE_OK(node.perform({.kind = ha::TaskKind::bootstrap, .sync_names = {.count = 1}}));
+}
+
 TEST_CASE("new cluster: its data are set aside only if no client can have committed") {
   Bench bench;
   Node node(bench, "n1");

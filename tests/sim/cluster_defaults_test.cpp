@@ -64,6 +64,23 @@ TEST_CASE("defaults: a new cluster has quorum commit, and strict mode from three
   }
 }
 
+TEST_CASE("defaults: a new cluster acknowledges no commit before the store has recorded it") {
+  for (const auto* key : {"", keys::leader, keys::config}) {
+    INFO("the creator loses the store after its first start, or after this key: ", key);
+    DefaultCluster cluster(3);
+    const auto stored = [&](const char* name) { return cluster.dcs().peek(cluster.scope(), name); };
+    cluster.start_agent(0);
+    REQUIRE(cluster.world().run_until(
+        [&] { return cluster.server(0).writable() && (*key == '\0' || stored(key)); }, 1min));
+    cluster.dcs().link(cluster.node(0)).cut = true;
+    cluster.world().run_for(1min);
+
+    const auto recorded = stored(keys::initialize);
+    if (!recorded || recorded->value.empty()) CHECK(cluster.commits().acknowledged_count() == 0);
+    CHECK((*key != '\0' || !recorded));
+  }
+}
+
 TEST_CASE("defaults: strict mode ends only by a command, and begins again with three nodes") {
   DefaultCluster cluster(3);
   cluster.settle();

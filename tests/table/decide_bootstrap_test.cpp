@@ -185,7 +185,7 @@ TEST_CASE("decide: an empty data directory") {
        },
        "bootstrap",
        {"configure", "start-task bootstrap"}},
-      {"commits of a new cluster wait from its first start if they must reach a second zone",
+      {"commits of a new cluster wait from its first start in a synchronous mode",
        [&](Case& c) {
          empty(c);
          c.cluster().leader.reset();
@@ -193,11 +193,9 @@ TEST_CASE("decide: an empty data directory") {
          c.cluster().initialize_session = SessionId("s1");
          c.memory.bootstrapped_here = true;
          c.memory.claim_session = SessionId("s1");
-         c.id.zone = "a";
+         c.cluster().config.reset();
+         c.id.sets_defaults = true;
          c.id.bootstrap_dcs = json::Value::object();
-         c.id.bootstrap_dcs.set("synchronous_mode", true)
-             .set("synchronous_mode_strict", true)
-             .set("synchronous_cross_site", "remote_only");
        },
        "bootstrap",
        {"configure",

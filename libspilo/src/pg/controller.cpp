@@ -202,10 +202,11 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
   }
 
   const bool primary = (task.kind == ha::TaskKind::start && task.as_primary) ||
-                       task.kind == ha::TaskKind::bootstrap ||
                        (task.kind == ha::TaskKind::restart && !postmaster.runs_as_standby());
   if (task.kind != ha::TaskKind::rejoin) without_remote_slot = false;
-  if (starts)
+  if (task.kind == ha::TaskKind::bootstrap)
+    configuration.use_sync_names({});  // until open_new_cluster()
+  else if (starts)
     configuration.use_sync_names(primary ? std::move(task.sync_names)
                                          : sync_commits.names_of_standby());
 
@@ -408,6 +409,7 @@ Async<void> PgController::set_gate(bool open, TimePoint deadline) {
   co_return co_await self->sync_commits.set_gate(open, deadline);
 }
 void PgController::configure(const DynamicConfig& config) {
+  impl_->configuration.end_first_wait();
   if (impl_->dynamic == config && !impl_->configuration.is_planned()) return;
   impl_->configuration.note_planned(false);
   // Configuration::apply() notes whether this server leads the standby cluster. The leader may have

@@ -241,7 +241,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   Async<void> bootstrap(ha::Task task);
   Async<void> bootstrap_steps(ha::Task task, DirectoryMethod method);
   Async<void> prepare_after_initdb(Duration timeout);
-  Async<void> open_new_cluster(Duration timeout);
+  Async<void> open_new_cluster(SyncNames names, Duration timeout);
   void recover_interrupted_bootstrap();
   Result<void> check_port();
 

@@ -2,8 +2,8 @@
 #include <array>
 
 #include "model/keys.hpp"
-#include "model/zones.hpp"
 #include "rules/rules.hpp"
+#include "sync/sync.hpp"
 
 namespace spilo::ha::rules {
 namespace {
@@ -130,15 +130,6 @@ bool bootstrap_standby(Plan& plan) {
                   source.conn_url.empty() ? "" : " from " + source.name.str());
 }
 
-// Applications can connect before the creator has the lock. If commits must reach a second zone,
-// their commits wait from the first start. The agent and post_bootstrap commit locally.
-SyncNames names_of_new_cluster(const Situation& s) {
-  const auto config = parse_dynamic_config(s.id.bootstrap_dcs);
-  if (!config || !config->synchronous_mode || !ZoneRule(*config, s.id.zone).requires_second_zone())
-    return {};
-  return {.any = config->quorum_mode, .count = 1};
-}
-
 bool bootstrap(Plan& plan) {
   if (!empty(plan) || !plan.mem.bootstrapped_here) return false;
   if (!claim_is_ours(plan) || !plan.deadline || plan.now >= *plan.deadline) {
@@ -150,7 +141,7 @@ bool bootstrap(Plan& plan) {
                     plan.f.guard_problem);
   configure_as_planned(plan);
   Task task{.kind = TaskKind::bootstrap, .reason = "this node won the race to create the cluster"};
-  task.sync_names = names_of_new_cluster(plan);
+  task.sync_names = sync::names_of_new_cluster(plan);
   plan.start(std::move(task));
   return plan.say("trying to bootstrap a new cluster");
 }

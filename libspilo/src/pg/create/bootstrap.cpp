@@ -226,7 +226,7 @@ Async<void> PgController::Impl::prepare_after_initdb(Duration timeout) {
 }
 
 // Completes the creation, and only then starts the server for clients.
-Async<void> PgController::Impl::open_new_cluster(Duration timeout) {
+Async<void> PgController::Impl::open_new_cluster(SyncNames names, Duration timeout) {
   if (tagged_identity(options.data_dir) != created) co_return data_came_back();
   const auto before = read_control_file(options.data_dir);
   if (before.has_error()) co_return before.error();
@@ -237,6 +237,7 @@ Async<void> PgController::Impl::open_new_cluster(Duration timeout) {
     co_return file_error("remove", places.creating_marker());
   sync_directory(parent_of(places.creating_marker()));
 
+  configuration.use_first_sync_names(std::move(names));
   std::optional<Following> none;
   const auto started = co_await start_server(true, none, timeout);
   // A server that has never run, for example because of a wrong pg_hba.conf, has no commits of
@@ -298,7 +299,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
   else
     prepared = co_await prepare_after_initdb(task.timeout);
   if (prepared.has_error()) co_return prepared.error();
-  co_return co_await open_new_cluster(task.timeout);
+  co_return co_await open_new_cluster(task.sync_names, task.timeout);
 }
 
 }  // namespace spilo::pg

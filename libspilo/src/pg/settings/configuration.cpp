@@ -318,6 +318,9 @@ Result<std::vector<NewFile>> Configuration::files_for(
     if (following && name == "restore_command" && !value.empty())
       value = guarded_restore_command(value, *following);
   auto text = render_postgresql_conf(used, included, following, hba, ident);
+  // This line comes first, so that each other value overrides it.
+  if (first_wait_)
+    text.insert(written_by_agent.size(), conf_line(sync_parameter, to_text(sync_names_)));
   // These lines come last: PostgreSQL refuses an empty target after another one that is set.
   if (following)
     for (const auto& [name, value] : target_.for_file()) text += conf_line(name, value);
@@ -564,7 +567,13 @@ void Configuration::place_sync_names() {
 void Configuration::use_sync_names(SyncNames names) {
   sync_names_known_ = true;
   sync_names_ = std::move(names);
+  first_wait_ = false;
   place_sync_names();
+}
+
+void Configuration::use_first_sync_names(SyncNames names) {
+  use_sync_names(std::move(names));
+  first_wait_ = sync_names_.count > 0;
 }
 
 bool Configuration::would_lose_target() const {

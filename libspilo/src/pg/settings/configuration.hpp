@@ -40,6 +40,10 @@ class Configuration : Part {
   const RecoveryTarget& target() const noexcept { return target_; }
   // Sets the standbys that commits wait for in synchronous mode.
   void use_sync_names(SyncNames names);
+  // For a new cluster, which can get its synchronous mode only with its stored configuration. Until
+  // end_first_wait(), the names apply in each mode, unless the user has set others.
+  void use_first_sync_names(SyncNames names);
+  void end_first_wait() noexcept { first_wait_ = false; }
   // Call this when synchronous mode is switched off. From then on commits wait for no standby,
   // until use_sync_names() is called again.
   void drop_sync_names() { sync_names_ = SyncNames{}; }
@@ -156,6 +160,7 @@ class Configuration : Part {
   std::string last_site_command_;           // see regain_site_restore_command()
   SyncNames sync_names_;
   bool sync_names_known_ = false;
+  bool first_wait_ = false;
   int server_version_ = 0;  // of the server that reads the files next; 0: unknown
   bool planned_ = false;
   bool keeps_recovery_conf_ = false;
