@@ -270,7 +270,7 @@ def latencies(command: list[str], meanwhile: Callable[[], float]) -> tuple[list[
 
 
 def switchover() -> None:
-    def longest_wait(sessions: int, named: bool) -> tuple[float, int]:
+    def longest_wait(target: Target, sessions: int, named: bool) -> tuple[float, int]:
         wait_until(lambda: all(it["State"] in ("running", "streaming") for it in members()))
         port = leader()[0]
 
@@ -279,14 +279,8 @@ def switchover() -> None:
             time.sleep(2)
             standby = next(it["Member"] for it in members() if it["Role"] != "Leader")
             began = time.time()
-            run(
-                "spiloctl",
-                "-c",
-                "n1.yml",
-                "switchover",
-                "--force",
-                *["--candidate", standby] * named,
-            )
+            candidate = ["--candidate", standby] if named else []
+            run("spiloctl", "-c", "n1.yml", "switchover", "--force", *candidate)
             return began
 
         script = f"SELECT count(*) FROM lines;\n\\sleep {PAUSE_MS} ms"
@@ -296,7 +290,7 @@ def switchover() -> None:
     count = OPTIONS.sessions
     with router(True) as target:
         for named, how in (True, "with"), (False, "without"):
-            few, many = longest_wait(count // 10, named), longest_wait(count, named)
+            few, many = (longest_wait(target, it, named) for it in (count // 10, count))
             what = f"switchover {how} candidate, {count} sessions; {few[1] + many[1]} closed"
             show(what, many[0], few[0], "s", "a tenth of the sessions")
 

@@ -20,7 +20,7 @@ from table import Row, print_table
 
 OPTIONAL_PROGRAMS = ("etcdctl", "patronictl", "pgbackrest")
 # These features have their own script and table. The words stand between the binaries and the seed.
-SCRIPTS = {"router": ["--seed"], "restore": []}
+SCRIPTS: dict[str, list[str]] = {"router": ["--seed"], "restore": []}
 
 
 def lacks_baseline(feature: Feature) -> str:
