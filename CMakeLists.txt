@@ -1,10 +1,10 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 include(${CMAKE_CURRENT_LIST_DIR}/cmake/Version.cmake)
 if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
   include(${CMAKE_CURRENT_LIST_DIR}/cmake/Defaults.cmake)  # before project(), which fills the cache with CMake's defaults
 endif()
 project(spilo VERSION ${spilo_version} LANGUAGES CXX
-        DESCRIPTION "PostgreSQL high availability as a C++20 library")
+        DESCRIPTION "PostgreSQL high availability as a C++ library")
 
 include(GNUInstallDirs)
 # Files that no `install` command assigns to another component belong to the component `library` (see cmake/Debian.cmake).
@@ -30,7 +30,13 @@ if(NOT PROJECT_IS_TOP_LEVEL)
   include(Included)
 endif()
 
-set(CMAKE_CXX_STANDARD 20)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16 AND NOT CMAKE_CROSSCOMPILING)
+  message(FATAL_ERROR "libspilo needs GCC 16, but ${CMAKE_CXX_COMPILER} is version ${CMAKE_CXX_COMPILER_VERSION}. "
+    "Put GCC 16 first in the PATH, or name it in CXX, and use a new build directory.")
+endif()
+# The installed headers need only C++20.
+set(CMAKE_CXX_STANDARD 23)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # the project has none, and a scanned file can't be part of a unity build
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)

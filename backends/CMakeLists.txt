@@ -31,7 +31,7 @@ function(spilo_store name)
   set_property(GLOBAL APPEND PROPERTY SPILO_SECTIONS ${name} ${ARG_SECTIONS})
 endfunction()
 
-spilo_store(sqlite PRIVATE SQLite::SQLite3)
+spilo_store(sqlite PRIVATE SQLite3::SQLite3)
 # libresolv, a part of glibc, parses the DNS records of type SRV.
 spilo_store(etcd SECTIONS etcd3 PUBLIC spilo_net PRIVATE spilo_config resolv)
 spilo_store(consul PUBLIC spilo_net PRIVATE spilo_config)

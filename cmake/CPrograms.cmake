@@ -1,7 +1,7 @@
 # The library has no C code, but an example and a test are written in C.
 enable_language(C)
 
-# spilo_c_program(NAME SOURCE LIBRARY): a program in strict C99.
+# spilo_c_program(NAME SOURCE LIBRARY): a program in strict C99, the oldest standard that spilo.h supports.
 function(spilo_c_program name source library)
   add_executable(${name} ${source})
   set_target_properties(${name} PROPERTIES C_STANDARD 99 C_EXTENSIONS OFF UNITY_BUILD OFF)

@@ -38,7 +38,7 @@ if(NOT SPILO_INSTALL)
   return()
 endif()
 
-# Finds the external libraries (Boost::json, SQLite::SQLite3, …) that a component links, directly or through other components, and stores them in
+# Finds the external libraries (Boost::json, SQLite3::SQLite3, …) that a component links, directly or through other components, and stores them in
 # SPILO_EXTERNALS_<target>. Also appends the component to SPILO_LINK_ORDER, after all components that it links.
 function(spilo_collect target)
   get_property(done GLOBAL PROPERTY SPILO_EXTERNALS_${target} SET)

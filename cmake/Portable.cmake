@@ -30,7 +30,7 @@ spilo_use_archive(Boost::url boost_url)
 spilo_use_archive(yaml-cpp yaml-cpp)
 spilo_use_archive(ZooKeeper::ZooKeeper zookeeper_st)
 
-# Debian has no libfmt.a. Each of our binaries links fmt, so this library also has the replacement for a function of libstdc++.
+# Debian has no libfmt.a. Each of our binaries links fmt, so this library also has the replacements for functions of libstdc++.
 set(spilo_wait_symbol _ZNSt18condition_variable4waitERSt11unique_lockISt5mutexE)
 add_library(spilo_portable STATIC ${CMAKE_CURRENT_LIST_DIR}/portable/support.cpp)
 set_target_properties(spilo_portable PROPERTIES OUTPUT_NAME portable ARCHIVE_OUTPUT_DIRECTORY $<1:${PROJECT_BINARY_DIR}> UNITY_BUILD OFF)

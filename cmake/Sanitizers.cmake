@@ -7,9 +7,8 @@ set(spilo_quick_linker $<$<BOOL:${SPILO_LLD}>:-fuse-ld=lld>)
 if(SPILO_SANITIZE)
   set(flags -fsanitize=${SPILO_SANITIZE} -fno-sanitize-recover=all -fno-omit-frame-pointer)
   if(CMAKE_CXX_COMPILER_ID MATCHES "Clang")
-    # Disable three checks. `function`: clang 14 can't assemble coroutines with it ("Cannot represent a difference across sections"). `null` and
-    # `alignment`: they take a quarter of the compile time. ASan finds null accesses anyway, and the g++ build (gcc-asan) has both checks.
-    list(APPEND flags -fno-sanitize=function,null,alignment)
+    # These checks take a quarter of the compile time. ASan finds null accesses anyway, and the g++ build (gcc-asan) has both checks.
+    list(APPEND flags -fno-sanitize=null,alignment)
   endif()
   target_compile_options(spilo_sanitizers INTERFACE ${flags})
   target_link_options(spilo_sanitizers INTERFACE ${flags} ${spilo_quick_linker})

@@ -14,7 +14,7 @@ target_compile_options(spilo_warnings INTERFACE
   # Our tables use designated initialisers that leave out members with defaults. Do not warn about these members.
   -Wno-missing-field-initializers)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-  # At -O2, g++ 12 reports false positives inside libstdc++ and in Asio's coroutine frames.
+  # At -O2, g++ reports false positives inside libstdc++ and in Asio's coroutine frames.
   target_compile_options(spilo_warnings INTERFACE
     -Wno-maybe-uninitialized -Wno-restrict -Wno-mismatched-new-delete)
 endif()

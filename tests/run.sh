@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what the tests need, builds and runs them. Needs Debian 12 or 13, and root or a user with sudo.
+# Installs what the tests need, builds and runs them. Needs Debian 12 or 13, GCC 16, CMake 4.4, and root or a user with sudo.
 #   (no option)   unit, table and simulator tests; conformance and a real failover on SQLite, etcd, Consul and ZooKeeper; the CLI; embedding
 #   --full        every kind of test, as in CI; also installs clang, a browser, container engines and Kubernetes
 #   --long        --full, its repetitions on further stores and versions, and long random runs; run it again to continue after an interruption

@@ -4,11 +4,11 @@
 #include <fmt/format.h>
 
 #include <array>
+#include <atomic>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <functional>
 #include <future>
-#include <latch>
 #include <mutex>
 #include <set>
 #include <string>
@@ -112,11 +112,15 @@ class PluginBench {
 
   // Calls `work` with the number of each handle, at the same time.
   static void with_each_handle(const std::function<void(std::size_t)>& work) {
-    std::latch ready(count);
+    // std::latch needs a newer libstdc++ than RHEL 9 has.
+    std::atomic<std::size_t> arrived = 0;
+    std::promise<void> all_arrived;
+    const auto ready = all_arrived.get_future().share();
     std::vector<std::future<void>> runs;
     for (std::size_t i = 0; i < count; ++i)
       runs.push_back(std::async(std::launch::async, [&, i] {
-        ready.arrive_and_wait();
+        if (++arrived == count) all_arrived.set_value();
+        ready.wait();
         work(i);
       }));
     for (auto& run : runs) run.get();

@@ -89,7 +89,7 @@ foreach(major IN LISTS majors)
   set_target_properties(${target} PROPERTIES
     PREFIX "" OUTPUT_NAME spilo-module-${major}
     LIBRARY_OUTPUT_DIRECTORY $<TARGET_FILE_DIR:spilo_guard_program>
-    C_STANDARD 11 C_EXTENSIONS ON UNITY_BUILD OFF
+    C_STANDARD 23 C_EXTENSIONS ON UNITY_BUILD OFF
     C_VISIBILITY_PRESET hidden)  # all modules of a server share one namespace
   target_include_directories(${target} SYSTEM PRIVATE ${headers_${major}} ${generated})
   # Before version 16, PGDLLEXPORT is empty on Linux.

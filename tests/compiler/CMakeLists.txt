@@ -1,3 +1,2 @@
-# In an expression with co_await, g++ 12 destroys temporaries of aggregate types twice. Our code avoids these temporaries and uses other forms of
-# expressions. These tests check that the other forms work with every supported compiler.
+# g++ can run a co_await that && or || should skip. This checks the forms that our code uses: see libspilo/contributing.md.
 spilo_test(compiler_tests SOURCES coroutine_shapes_test.cpp LIBS spilo_runtime OPTIMISED LABELS unit sanitized)

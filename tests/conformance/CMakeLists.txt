@@ -1,8 +1,8 @@
 # A separate program for each store runs the same test suite. (The program for the simulated store is in ../sim.)
 add_executable(sqlite_peer sqlite_peer.cpp)
-target_link_libraries(sqlite_peer PRIVATE spilo_sqlite SQLite::SQLite3 fmt::fmt spilo_warnings spilo_sanitizers)
+target_link_libraries(sqlite_peer PRIVATE spilo_sqlite SQLite3::SQLite3 fmt::fmt spilo_warnings spilo_sanitizers)
 spilo_test(conformance_sqlite SOURCES sqlite_test.cpp sqlite_processes_test.cpp
-           LIBS spilo_sqlite spilo_testing SQLite::SQLite3 LABELS conformance sanitized threaded TIMEOUT 600 COST 25)
+           LIBS spilo_sqlite spilo_testing SQLite3::SQLite3 LABELS conformance sanitized threaded TIMEOUT 600 COST 25)
 target_compile_definitions(conformance_sqlite PRIVATE SPILO_SQLITE_PEER="$<TARGET_FILE:sqlite_peer>")
 add_dependencies(conformance_sqlite sqlite_peer)
 

@@ -1,7 +1,7 @@
 # Runs the example programs and checks their output.
 if(SPILO_BUILD_PROGRAMS)
   file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_test.cpp)
-  spilo_test(examples_tests SOURCES ${sources} LIBS spilo_sqlite spilo_writer_core SQLite::SQLite3 LABELS sanitized TIMEOUT 600 COST 40)
+  spilo_test(examples_tests SOURCES ${sources} LIBS spilo_sqlite spilo_writer_core SQLite3::SQLite3 LABELS sanitized TIMEOUT 600 COST 40)
   target_include_directories(examples_tests PRIVATE ${CMAKE_SOURCE_DIR}/backends/sqlite/src)  # lock_holder.hpp
   foreach(program IN ITEMS one_process_cluster watch_leader lock_demo supervise_anything)
     string(TOUPPER ${program} name)

@@ -1,7 +1,7 @@
 # The front door, used as a program uses it. front_tests links only the store sqlite.
 spilo_test(front_tests SOURCES election_test.cpp watch_test.cpp LIBS spilo::client spilo::stores spilo::election spilo::sqlite LABELS basic sanitized threaded)
 spilo_test(front_servers SOURCES agent_test.cpp forks_test.cpp role_test.cpp stores_test.cpp
-           LIBS spilo::agent spilo::client spilo::election spilo::sqlite spilo::etcd spilo::consul spilo::zookeeper spilo::guard SQLite::SQLite3
+           LIBS spilo::agent spilo::client spilo::election spilo::sqlite spilo::etcd spilo::consul spilo::zookeeper spilo::guard SQLite3::SQLite3
            LABELS basic slow TIMEOUT 600 COST 30 BY_FILE)
 spilo_test(front_fleet SOURCES fleet_test.cpp LIBS spilo::client spilo::stores spilo::etcd spilo::consul spilo::zookeeper
            LABELS basic slow TIMEOUT 900 COST 60)
@@ -16,7 +16,7 @@ if(SPILO_SANITIZE STREQUAL "thread")
   target_compile_definitions(spilo_c_small INTERFACE WITHOUT_AGENT)
   set(c_library spilo_c_small)
 endif()
-spilo_c_program(c_tests c_test.c "${c_library};SQLite::SQLite3;Threads::Threads")
+spilo_c_program(c_tests c_test.c "${c_library};SQLite3::SQLite3;Threads::Threads")
 add_test(NAME front_c COMMAND c_tests)
 set_tests_properties(front_c PROPERTIES LABELS "sanitized;threaded" TIMEOUT 600)
 spilo_basic(front_c NEEDS c_tests)

@@ -8,7 +8,7 @@ die() { cat "$work/log" >&2; echo "FAILED: $*" >&2; exit 1; }
 # A cross build for an unknown CPU finds none of this machine's headers.
 mkdir "$work/project"
 cat >"$work/project/CMakeLists.txt" <<END
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(host LANGUAGES NONE)
 set(CMAKE_SYSROOT "$work")
 set(CMAKE_SYSTEM_PROCESSOR none)

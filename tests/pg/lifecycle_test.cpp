@@ -122,7 +122,7 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
   std::tm local{};
   const std::time_t seconds = file->written;
   REQUIRE(std::strftime(written.data(), written.size(), "%c", ::localtime_r(&seconds, &local)) > 0);
-  for (const auto& row :
+  for (const auto& [label, value] :
        {std::pair<std::string, std::string>{"Database system identifier:", file->system_id.str()},
         {"Database cluster state:", file->state},
         {"pg_control last modified:", written.data()},
@@ -140,8 +140,6 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
         {"WAL block size:", std::to_string(file->wal_block_size)},
         {"Bytes per WAL segment:", std::to_string(file->wal_segment_size)},
         {"Data page checksum version:", file->checksums ? "1" : "0"}}) {
-    const auto& label = row.first;  // clang 14 can't capture a structured binding
-    const auto& value = row.second;
     CAPTURE(label);
     const auto at = text->output.find(label);
     REQUIRE(at != std::string::npos);

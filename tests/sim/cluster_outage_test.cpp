@@ -401,7 +401,6 @@ TEST_CASE("cluster: a standby that failed first does not lead in a restored stor
 // Another node has led since the backup. Then all machines fail, and the store comes back from the
 // backup, which names the first leader. On Consul its key lives for up to another ttl.
 TEST_CASE("cluster: a leader that was replaced does not lead in a restored store") {
-  // clang 14 can't capture the names of a structured binding.
   struct Way {
     Duration linger;
     bool in_order;

@@ -2,6 +2,7 @@
 # (PostgreSQL), `headers` (of the installed servers) and `wal2json` are not names of packages: what they stand for depends on the release.
 source "$(dirname "${BASH_SOURCE[0]}")/../../examples/postgres_programs.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
+# GCC 16 and CMake 4.4 must come first in the PATH if Debian's are older. Debian's g++ builds the earlier releases for the tests.
 build_packages=(cmake make ninja-build g++ pkg-config boost libpq-dev
   libfmt-dev libcli11-dev libssl-dev libyaml-cpp-dev libsqlite3-dev libzookeeper-st-dev doctest-dev server headers util-linux procps file dpkg-dev)
 # What examples/kubernetes/cluster.sh needs beside the programs of Kubernetes.
@@ -10,7 +11,7 @@ wheel_packages=(python3-build python3-setuptools python3-wheel) # for libspilo/p
 basic_packages=(lld openssl curl python3 etcd-server libzookeeper-java default-jre-headless) # for tests/run.sh without an option
 # What tests/run.sh --full adds. The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves
 # out the one for etcd. So python3-etcd is in this list.
-full_packages=(clang libclang-rt-dev clang-format clang-tidy shellcheck mypy iproute2 iptables e2fsprogs mount haproxy pgbouncer locales pgbackrest
+full_packages=(clang-22 libclang-rt-22-dev clang-tidy-22 clang-format shellcheck mypy iproute2 iptables e2fsprogs mount haproxy pgbouncer locales pgbackrest
   patroni python3-etcd python3-consul python3-kazoo python3-psycopg2 patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose
   php-cli php-pgsql black flake8 eslint python3-pip wal2json "${wheel_packages[@]}"
   mmdebstrap less nano systemd-container etcd-client "${pod_packages[@]}")

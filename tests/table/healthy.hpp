@@ -27,7 +27,7 @@ struct Case {
   // Adds failsafe_mode to the configuration in the store, because every leader does so: see
   // keep_config(). Rows for a store without this setting reset failsafe_mode_is_stored.
   void say_failsafe_mode() {
-    if (!failsafe_mode_is_stored || !cluster().config) return;
+    if (!failsafe_mode_is_stored || !facts.cluster || !cluster().config) return;
     auto& document = config().document;
     if (document.is_null()) document = json::Value::object();
     if (document.find("failsafe_mode") == nullptr)

@@ -37,14 +37,6 @@ def joined(files: list[Path]) -> str:
     return "\n".join([*headers, *apart, *rest, ""])
 
 
-version = subprocess.run(
-    ["clang-tidy", "--version"], capture_output=True, text=True, check=True
-).stdout
-if " 14." not in version:
-    # Each version of clang-tidy reports other problems. This project follows version 14, which is in Debian 12.
-    print("clang-tidy: the code is not checked, because this is not clang-tidy 14")
-    sys.exit()
-
 files = [
     path
     for folder in ("backends", "cli", "examples", "libspilo", "tests")
@@ -70,12 +62,12 @@ for name, group in groups.items():
     unit = build / f"tidy_{name}.cpp"
     unit.write_text(joined(group))
     command = [
-        "clang-tidy",
+        "clang-tidy-22",
         "--quiet",
         f"--config-file={source}/.clang-tidy",
         str(unit),
         "--",
-        "-std=c++20",
+        "-std=c++23",
         "-w",
         *options(build),
     ]

@@ -15,7 +15,7 @@ from pathlib import Path
 from build_options import options
 
 source, build = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
-compiler = ["clang++", "-std=c++20", "-w", *options(build)]
+compiler = ["clang++-22", "-std=c++23", "-w", *options(build)]
 directories = [Path(option[2:]) for option in compiler if option.startswith("-I")]
 
 

@@ -59,26 +59,10 @@ rule "the introductory examples use only the front door" \
   'include ("|<boost/|<spilo/([a-z]+/|open_store))' examples/embedding/{.,lock_demo,watch_leader}/*.cpp
 rule "coroutines are not spawned detached: their exceptions would vanish" 'asio::detached|[( ,]detached\)' "${products[@]}"
 rule "no product sleeps" 'sleep_for|this_thread|[^_a-z]u?sleep\(' "${products[@]}"
-rule "no aggregate temporary beside co_await (g++ 12 destroys it twice)" \
-  'co_await [^;]*(\(|, )\{|co_await [^;]*[(, ][A-Z][A-Za-z]*\{\.' "${library[@]}"
-# A statement with co_await must not contain a conditional expression. Such an expression can have several lines, but `rule` looks at one line at a
-# time.
-conditional=$(grep -lPzo 'co_await [^;{}]*\s\?\s[^;]*\s:\s' "${library[@]}")
-if [ -n "$conditional" ]; then
-  printf 'no conditional expression beside co_await (g++ 12 destroys its class temporaries twice):\n%s\n\n' "$conditional"
-  bad=1
-fi
+rule "no co_await is a branch of a conditional expression (g++ may not skip it)" '( \?| :) [!(]*co_await' "${all[@]}"
 unskipped=$(grep -lPzo '\b(while \(|co_return )[^;\n]*(&&|\|\|)\s+[!(]*co_await|(&&|\|\|)\s+[!(]*co_await [\w.:>-]+(\((?:[^()]++|(?4))*\))\)*\s(&&|\|\|)' "${all[@]}")
 if [ -n "$unskipped" ]; then
-  printf 'co_await after && or || is the last operand of an `if` or an assignment (g++ 12 does not skip it elsewhere):\n%s\n\n' "$unskipped"
-  bad=1
-fi
-# Finds a function whose outermost block has such a condition, but no line that looks like a declaration.
-awaiting_condition='(?: .*\n)*?  (?:if|while|switch) \((?:.*[&|] )?!?co_await'
-no_declaration='(?!  (?:const |auto |bool |int |[A-Z]|\w+::)) .*\n'
-crashing=$(grep -lPzo "\n(?:Async|[\w:]*awaitable)<[^;{]*\{\n(?=$awaiting_condition)(?:$no_declaration)+\}" "${all[@]}")
-if [ -n "$crashing" ]; then
-  printf 'a coroutine with co_await in a condition has a local variable (otherwise it crashes with g++ 12):\n%s\n\n' "$crashing"
+  printf 'co_await after && or || is the last operand of an `if` or an assignment (g++ does not skip it elsewhere):\n%s\n\n' "$unskipped"
   bad=1
 fi
 mapfile -t scripts < <(find cmake examples libspilo tests -name '*.sh')

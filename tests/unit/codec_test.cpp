@@ -314,9 +314,9 @@ TEST_CASE("a peer is reachable only when it shows a WAL position") {
       {R"({})", false},
       {"", false},
   };
-  for (const auto& row : answers) {  // clang 14 can't capture a structured binding
-    CAPTURE(row.first);
-    CHECK(codec::parse_peer_status(NodeName("p"), row.first).answered == row.second);
+  for (const auto& [text, answered] : answers) {
+    CAPTURE(text);
+    CHECK(codec::parse_peer_status(NodeName("p"), text).answered == answered);
   }
   const auto no_data = [](const char* answer) {
     return codec::parse_peer_status(NodeName("p"), answer).no_data;

@@ -66,9 +66,7 @@ TEST_CASE("edit: settings by path") {
       {"ttl.x=null", start},
       {"none.x.y=null", start},
   };
-  for (const auto& row : rows) {
-    const auto& setting = row.first;  // clang 14 can't capture a structured binding
-    const auto& result = row.second;
+  for (const auto& [setting, result] : rows) {
     CAPTURE(setting);
     auto config = *json::parse(start);
     REQUIRE(apply_setting(config, setting).has_value());

@@ -18,7 +18,7 @@ if [ -z "${SPILO_RELEASED_BIN:-}" ] && [ ! -d "$bin" ]; then
   git -C "$source" archive "$commit" | tar -x -C "$work"
   echo "building the release $commit" >&2
   {
-    cmake -S "$work" --preset default -DCMAKE_BUILD_TYPE=Debug -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DSPILO_BUILD_TESTS=OFF &&
+    CC=/usr/bin/gcc CXX=/usr/bin/g++ cmake -S "$work" --preset default -DCMAKE_BUILD_TYPE=Debug -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DSPILO_BUILD_TESTS=OFF &&
       cmake --build "$work/build" -j2 --target spilod spiloctl "${further[@]//-/_}"
   } >"$work/log" 2>&1 || { tail -n 40 "$work/log" >&2; exit 1; }
   chmod -R a+rX "$work/build/bin"

@@ -12,8 +12,6 @@
 
 namespace spilo::consul {
 
-// An answer from Consul. It has a constructor because g++ 12 may destroy a temporary aggregate
-// twice in an expression with co_await.
 class Answer {
  public:
   Answer() = default;

@@ -17,8 +17,7 @@
 
 namespace spilo::etcd {
 
-// An answer that is neither stale nor from another cluster. It has a constructor because g++ 12 may
-// destroy a temporary aggregate twice in an expression with co_await.
+// An answer that is neither stale nor from another cluster.
 class Answer {
  public:
   Answer() = default;

@@ -19,8 +19,7 @@ struct SrvTarget {
   bool operator==(const SrvTarget&) const = default;
 };
 
-// The SRV records of one name. It has a constructor because g++ 12 may destroy a temporary
-// aggregate twice in an expression with co_await.
+// The SRV records of one name.
 class SrvRecords {
  public:
   SrvRecords() = default;

@@ -73,8 +73,6 @@ using HttpHeaders = std::vector<std::pair<std::string, std::string>>;
 std::optional<std::string_view> find_header(const HttpHeaders& headers,
                                             std::string_view name) noexcept;
 
-// The request and the response are classes with constructors, not aggregates: g++ 12 destroys a
-// temporary aggregate twice if it stands beside co_await (see ports/async.hpp).
 class HttpRequest {
  public:
   // By default GET, HEAD and OPTIONS count as reads, and all other methods as writes. Call effect()

@@ -45,8 +45,7 @@ enum class Symptom {
 enum class Reason;  // spilo/expected.hpp
 
 // An error code for programs, and a text for people. The text says what was tried, on which object,
-// and what the answer was. This class has constructors for a reason: g++ 12 destroys an aggregate
-// twice if it is a temporary next to co_await.
+// and what the answer was.
 class Error {
  public:
   Error() = default;

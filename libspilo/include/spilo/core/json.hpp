@@ -20,8 +20,6 @@ using Array = std::vector<Value>;
 using Member = std::pair<std::string, Value>;
 using Object = std::vector<Member>;  // in the order of the document; keys are unique
 
-// This class has constructors, because g++ 12 destroys an aggregate twice if it is a temporary next
-// to co_await (see ports/async.hpp).
 class Value {
  public:
   Value() = default;  // null

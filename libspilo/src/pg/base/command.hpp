@@ -20,8 +20,6 @@
 
 namespace spilo::pg {
 
-// A class with constructors, not an aggregate: g++ 12 destroys a temporary aggregate twice if it
-// stands beside co_await (see ports/async.hpp).
 class Command {
  public:
   Command() = default;

@@ -49,10 +49,8 @@ Result<void> move_entries(const std::string& from, const std::string& to, bool v
   auto names = entries_of(from);
   if (names.has_error()) return names.error();
   if (names->empty()) return {};
-  std::stable_partition(
-      names->begin(), names->end(), [&](const auto& name) {  // clang 14 lacks the ranges version
-        return (name == "PG_VERSION") == version_first;
-      });
+  std::ranges::stable_partition(
+      *names, [&](const auto& name) { return (name == "PG_VERSION") == version_first; });
   if (!exists(to) && ::mkdir(to.c_str(), 0700) != 0)
     return Error(errc::command_failed, error_text("create", to));
   for (const auto& name : *names) {

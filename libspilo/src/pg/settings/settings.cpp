@@ -72,9 +72,7 @@ void add_layer(Layers& into, const Layer& layer, std::vector<std::string>& warni
   const auto* object = layer.values != nullptr ? layer.values->as_object() : nullptr;
   if (object == nullptr) return;
   const auto* origin = layer.local ? "the local file" : "the dynamic configuration";
-  for (const auto& entry : *object) {  // clang 14 can't capture a structured binding
-    const auto& given = entry.first;
-    const auto& value = entry.second;
+  for (const auto& [given, value] : *object) {
     const auto name = lower_case(given);
     const auto drop = [&](std::string_view why) {
       warnings.push_back(

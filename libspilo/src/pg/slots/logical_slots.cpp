@@ -252,8 +252,7 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
           }
         }
       }
-      const auto statement =
-          standby ? move(slot) : make(slot);  // g++ 12 destroys it twice beside co_await
+      const auto statement = standby ? move(slot) : make(slot);
       const auto done = co_await connection->query(statement, deadline);
       if (done.has_value() && !standby && slot.failover) {
         const auto set = co_await set_failover(*connection, params, slot.name);

@@ -176,7 +176,8 @@ Result<void> Workspace::move(Move where) const {
          : where == Move::to_new ? exchange(fresh(), path("old"))
                                  : exchange(path("old"), fresh());
   sync_directory(data_);
-  return done.has_error() ? done : write_files({{.path = path("moves"), .removed = true}});
+  if (done.has_error()) return done;
+  return write_files({{.path = path("moves"), .removed = true}});
 }
 
 Result<void> Workspace::flush() const {
