@@ -103,13 +103,17 @@ TEST_CASE("new cluster: commits wait from the public start, unless the user has 
   auto first = to_text(task.sync_names);
   std::string later;
   SUBCASE("without own names") {}
+  SUBCASE("with an empty value") {
+    node.options.parameters = json::Value::object().set("synchronous_standby_names", later);
+  }
   SUBCASE("with own names") {
     first = later = "mine";
-    node.options.parameters = json::Value::object();
-    node.options.parameters.set("synchronous_standby_names", later);
+    node.options.parameters = json::Value::object().set("synchronous_standby_names", later);
   }
   node.agent();
   REQUIRE_OK(node.perform(task));
+  CHECK(node.value("SHOW synchronous_standby_names") == first);
+  REQUIRE_OK(node.perform({.kind = ha::TaskKind::restart, .sync_names = task.sync_names}));
   CHECK(node.value("SHOW synchronous_standby_names") == first);
 
   node.controller->configure(DynamicConfig());

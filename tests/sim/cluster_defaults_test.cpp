@@ -66,7 +66,8 @@ TEST_CASE("defaults: a new cluster has quorum commit, and strict mode from three
 
 TEST_CASE("defaults: a new cluster acknowledges no commit before the store has recorded it") {
   for (const auto* key : {"", keys::leader, keys::config}) {
-    INFO("the creator loses the store after its first start, or after this key: ", key);
+    INFO("the creator loses the store after its first start, or after this key: ",
+         std::string(key));
     DefaultCluster cluster(3);
     const auto stored = [&](const char* name) { return cluster.dcs().peek(cluster.scope(), name); };
     cluster.start_agent(0);

@@ -208,6 +208,8 @@ void add(Update& u, TaskDone& event) {
   site::note_task(u, done);
   data::note_task(u, done);
   sync::note_task(u, done);
+  // The creation has used `bootstrap.dcs`, even if the store has a configuration.
+  if (done.task.kind == TaskKind::bootstrap && !done.failure) duties::forget_applied_config(u);
   rules::note_copied_slots(u, done);
   rules::note_reinitialization(u, done);
 }

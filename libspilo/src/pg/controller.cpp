@@ -206,9 +206,10 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
   if (task.kind != ha::TaskKind::rejoin) without_remote_slot = false;
   if (task.kind == ha::TaskKind::bootstrap)
     configuration.use_sync_names({});  // until open_new_cluster()
+  else if (starts && primary)
+    configuration.use_first_sync_names(std::move(task.sync_names));
   else if (starts)
-    configuration.use_sync_names(primary ? std::move(task.sync_names)
-                                         : sync_commits.names_of_standby());
+    configuration.use_sync_names(sync_commits.names_of_standby());
 
   // These tasks can give a running standby the other site's restore_command. For the rejoin of a standby
   // leader, see keep_site_commits(). For the time after promote-cluster, see restore_rest().

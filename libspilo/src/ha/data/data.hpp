@@ -247,6 +247,10 @@ bool wants_gate(const Situation& s);
 SyncState led_by_us(const Situation& s, const Voters& voters);
 // The value of `sync` that is written with our grant of the lock.
 SyncState sync_after_us(const Situation& s);
+// Whether this node has created the cluster, and the store has not recorded that yet.
+bool awaits_record(const Situation& s);
+// The standbys that commits wait for from the first start of a new cluster.
+SyncNames names_of_new_cluster(const Situation& s);
 // The standbys that commits wait for when this node has just become the primary.
 SyncNames first_sync_names(const Situation& s);
 

@@ -2,6 +2,7 @@
 // positions. A name alone proves nothing, because the data of a node can be replaced by a copy or a
 // snapshot.
 #include "data/parts.hpp"
+#include "model/replication_defaults.hpp"
 #include "model/zones.hpp"
 
 namespace spilo::ha::data {
@@ -178,7 +179,23 @@ SyncState sync_after_us(const Situation& s) {
   return next;
 }
 
+bool awaits_record(const Situation& s) {
+  if (!s.mem.bootstrapped_here || s.cluster == nullptr) return false;
+  return !s.cluster->initialize || !is_valid(SystemId(*s.cluster->initialize));
+}
+
+// Clients can connect before the store has recorded the cluster. If the creator is lost then, another
+// node creates a second cluster. So no commit is acknowledged yet.
+SyncNames names_of_new_cluster(const Situation& s) {
+  auto document = s.id.bootstrap_dcs;
+  if (s.id.sets_defaults && s.outside == nullptr && document.is_object())
+    add_replication_defaults(document);
+  const auto config = s.cluster->config ? s.cluster->config : parse_dynamic_config(document);
+  return {.count = config && config->synchronous_mode ? 1 : 0};
+}
+
 SyncNames first_sync_names(const Situation& s) {
+  if (awaits_record(s) && s.standby == nullptr) return names_of_new_cluster(s);
   if (s.cluster == nullptr || !s.config.synchronous_mode) return {};
   const auto& sync = s.cluster->sync;
   const auto voters = voters_of(same_name(sync.leader, s.id.node.str()) ? sync : SyncState{});

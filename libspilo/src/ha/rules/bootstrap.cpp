@@ -3,7 +3,6 @@
 
 #include "model/keys.hpp"
 #include "rules/rules.hpp"
-#include "sync/sync.hpp"
 
 namespace spilo::ha::rules {
 namespace {
@@ -141,7 +140,7 @@ bool bootstrap(Plan& plan) {
                     plan.f.guard_problem);
   configure_as_planned(plan);
   Task task{.kind = TaskKind::bootstrap, .reason = "this node won the race to create the cluster"};
-  task.sync_names = sync::names_of_new_cluster(plan);
+  task.sync_names = data::names_of_new_cluster(plan);
   plan.start(std::move(task));
   return plan.say("trying to bootstrap a new cluster");
 }

@@ -32,23 +32,10 @@ bool has_own_names(const Situation& s) {
   return !s.config.synchronous_mode && !text.empty() && !is_ours;
 }
 
-bool sets_defaults(const Situation& s) {
-  return s.id.sets_defaults && s.outside == nullptr && s.standby == nullptr;
-}
-
 }  // namespace
 
-// Clients can connect before the store has recorded the cluster. If the creator is lost then, another
-// node creates a second cluster. So no commit is acknowledged yet: see set_names().
-SyncNames names_of_new_cluster(const Situation& s) {
-  auto document = s.id.bootstrap_dcs;
-  if (sets_defaults(s) && document.is_object()) add_replication_defaults(document);
-  const auto config = s.cluster->config ? s.cluster->config : parse_dynamic_config(document);
-  return {.count = config && config->synchronous_mode ? 1 : 0};
-}
-
 void add_defaults(const Situation& s, json::Value& document) {
-  if (!sets_defaults(s)) return;
+  if (!s.id.sets_defaults || s.outside != nullptr || s.standby != nullptr) return;
   if (!s.cluster->config) {
     // A restored backup brings the names of its source's standbys, which the user has not chosen.
     if (s.mem.bootstrapped_here && (s.id.custom_bootstrap || !has_own_names(s)))

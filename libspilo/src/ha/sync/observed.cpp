@@ -77,6 +77,8 @@ void note_observation(Update& u, const NodeView& view) {
 }
 
 void note_task(Update& u, const FinishedTask& done) {
+  // The new server might refuse the agent's login, and then never reports these names.
+  if (done.task.kind == TaskKind::bootstrap) owned(u.memory).sync_in_force = done.task.sync_names;
   if (starts_server(done.task.kind) && done.task.kind != TaskKind::start)
     owned(u.memory).leaving_sync_since = TimePoint{};
 }

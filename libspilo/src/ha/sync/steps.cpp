@@ -62,9 +62,7 @@ bool all_confirm(const Situation& s, const Voters& voters) {
 // Sets the standbys that commits wait for. If the last attempt was for the same standbys, waits for
 // half a second after it. The commits of a new cluster wait until the store has recorded it.
 void set_names(Plan& plan, SyncNames names) {
-  if (!plan.may_send(InFlight::sync_names)) return;
-  const auto& initialize = plan.cluster->initialize;
-  if (plan.mem.bootstrapped_here && !(initialize && is_valid(SystemId(*initialize)))) return;
+  if (!plan.may_send(InFlight::sync_names) || data::awaits_record(plan)) return;
   const bool repeated = names.same(plan.mem.sync_asked) && plan.mem.sync_asked_at != TimePoint{};
   if (repeated && plan.waits_until(plan.mem.sync_asked_at + 500ms)) return;
   owned(plan.memory).sync_asked_at = plan.now;

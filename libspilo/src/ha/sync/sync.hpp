@@ -20,8 +20,6 @@ struct Standby {
 // ---- defaults.cpp
 // Adds the defaults that are due to `document`, the configuration that this leader would write.
 void add_defaults(const Situation& s, json::Value& document);
-// The standbys that commits wait for from the first start of a new cluster.
-SyncNames names_of_new_cluster(const Situation& s);
 
 // ---- gate.cpp
 void keep_gate(Plan& plan);

@@ -313,6 +313,8 @@ Result<std::vector<NewFile>> Configuration::files_for(
                                                      : options_.custom_conf;
   auto used = settings_;
   add_consumer_parameters(used, included);
+  if (first_wait_)
+    std::erase(used.parameters, std::pair<std::string, std::string>(sync_parameter, ""));
   if (keeps_recovery_conf_) used.recovery.clear();
   for (auto& [name, value] : used.recovery)
     if (following && name == "restore_command" && !value.empty())
@@ -573,7 +575,7 @@ void Configuration::use_sync_names(SyncNames names) {
 
 void Configuration::use_first_sync_names(SyncNames names) {
   use_sync_names(std::move(names));
-  first_wait_ = sync_names_.count > 0;
+  first_wait_ = sync_names_.count > 0 && !dynamic_.synchronous_mode;
 }
 
 bool Configuration::would_lose_target() const {

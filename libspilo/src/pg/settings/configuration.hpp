@@ -40,8 +40,8 @@ class Configuration : Part {
   const RecoveryTarget& target() const noexcept { return target_; }
   // Sets the standbys that commits wait for in synchronous mode.
   void use_sync_names(SyncNames names);
-  // For a new cluster, which can get its synchronous mode only with its stored configuration. Until
-  // end_first_wait(), the names apply in each mode, unless the user has set others.
+  // For the start of a primary. A new cluster can get its synchronous mode only with its stored
+  // configuration. So until end_first_wait(), the names apply in each mode, unless the user has others.
   void use_first_sync_names(SyncNames names);
   void end_first_wait() noexcept { first_wait_ = false; }
   // Call this when synchronous mode is switched off. From then on commits wait for no standby,
