@@ -30,9 +30,13 @@ if(NOT PROJECT_IS_TOP_LEVEL)
   include(Included)
 endif()
 
-if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16 AND NOT CMAKE_CROSSCOMPILING)
-  message(FATAL_ERROR "libspilo needs GCC 16, but ${CMAKE_CXX_COMPILER} is version ${CMAKE_CXX_COMPILER_VERSION}. "
-    "Put GCC 16 first in the PATH, or name it in CXX, and use a new build directory.")
+set(spilo_oldest_gcc 16)
+if(CMAKE_CROSSCOMPILING)
+  set(spilo_oldest_gcc 15)  # cross compilers appear later
+endif()
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS spilo_oldest_gcc)
+  message(FATAL_ERROR "libspilo needs GCC ${spilo_oldest_gcc}, but ${CMAKE_CXX_COMPILER} is version ${CMAKE_CXX_COMPILER_VERSION}. "
+    "Put a newer one first in the PATH, or name it in CXX, and use a new build directory.")
 endif()
 # The installed headers need only C++20.
 set(CMAKE_CXX_STANDARD 23)

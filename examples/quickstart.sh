@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Shows what libspilo does, on a fresh Debian 12 or 13 and from a clean clone, as root or as a user with sudo.
+# Shows what libspilo does, on a fresh Debian 12 or 13 with GCC 16 and CMake 4.4, from a clean clone, as root or as a user with sudo.
 # It installs missing packages, builds, and starts three PostgreSQL nodes and a client that keeps writing. Then it
 # kills the primary's agent, switches over, and kills a whole node under clients of the router. It tells what they noticed.
 #

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # build.sh BUILD_DIR [TARGET…]: compiles for arm64 on Debian 12 with another CPU. Without a target,
 # it builds what a release ships, and runs the unit tests and a failover under qemu.
-# It installs the cross compiler and qemu, as root or with sudo. The arm64 libraries are only
+# It installs qemu and conda-forge's cross compiler, as root or with sudo. The arm64 libraries are only
 # unpacked, into BUILD_DIR/sysroot. Remove that directory to get their updates.
 set -euo pipefail
 [ $# -gt 0 ] || { sed -n '2,/^set /s/^# //p' "$0" >&2; exit 2; }
@@ -44,7 +44,8 @@ make_sysroot() {
   rm -rf "$work"
 }
 
-install_packages "${build_packages[@]}" g++-aarch64-linux-gnu qemu-user
+install_packages "${build_packages[@]}" binutils-aarch64-linux-gnu qemu-user
+install_from_conda "$consul_cache/arm64" 'gxx_impl_linux-aarch64>=15'
 install_server_headers 15 aarch64 # the version of Debian 12
 [ -d "$sysroot" ] || make_sysroot
 cmake -S "$top" -B "$build" -G Ninja --toolchain "$top/cmake/arm64/toolchain.cmake" \

@@ -29,7 +29,9 @@ void wait_on_condition(std::condition_variable& condition, std::unique_lock<std:
   ::pthread_cond_wait(condition.native_handle(), lock.mutex()->native_handle());
 }
 
+#if _GLIBCXX_RELEASE >= 13  // clang can use the headers of an older GCC
 template void std::string::_M_replace_cold(char*, size_t, const char*, size_t, size_t);
+#endif
 
 // The compiler calls this when an exception leaves a function with noexcept.
 extern "C" [[noreturn]] void __cxa_call_terminate(void* exception) noexcept {

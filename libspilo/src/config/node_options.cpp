@@ -8,7 +8,7 @@ NodeOptionsPointer::NodeOptionsPointer(const NodeOptionsPointer& other)
     : options_(std::make_unique<NodeOptions>(*other.options_)) {}
 
 NodeOptionsPointer& NodeOptionsPointer::operator=(const NodeOptionsPointer& other) {
-  *options_ = *other.options_;
+  if (this != &other) *options_ = *other.options_;
   return *this;
 }
 
