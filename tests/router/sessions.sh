@@ -73,11 +73,9 @@ create_counted_role() {
 switch_to_next_node() {
   local node
   for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || break; done
-  operate switchover --force --candidate "$node"
-}
-switch_over_with_paused_replay() {
-  switch_to_next_node
-  on_replicas pg_wal_replay_resume
+  need ctl switchover --force --candidate "$node"
+  resume_replay
+  soon is_healthy
 }
 logins_before_promotion() { # a standby has no WAL writer
   sql "$LEADER" "SELECT count(*) FROM pg_stat_activity WHERE usename = '$1' AND backend_start <

@@ -44,7 +44,7 @@ set_up() {
   for node in "${NODES[@]}"; do
     sed -i "s/:${PG_PORT[$node]}\$/:5432/; s/^  dcs:/&\n    synchronous_mode: quorum/; s/- host all/- hostssl all/
       s/^restapi:/&\n  authentication: {username: admin, password: seKret-of-rest}/
-      s/max_connections: 50/max_connections: 100, max_prepared_transactions: 30/
+      s/max_connections: 50/max_connections: $MAX_CONNECTIONS, max_prepared_transactions: 30/
       s|^  authentication:|&\n    router: {password: seKret-of-router, sslrootcert: $WORK/ca.crt}|
       s|shared_buffers:|ssl: on, ssl_cert_file: $WORK/server.crt, ssl_key_file: $WORK/server.key, &|" "$WORK/$node.yml"
     PG_PORT[$node]=5432

@@ -157,7 +157,8 @@ stop_in_recovery() { # stop_in_recovery [SIGNAL]: with HUP, the recovery goes on
   node_start "$OLD"
   settle
   judge
-  lost_none
+  # A server that is stopped during its recovery can't send the WAL from just before its crash.
+  if [ $# = 0 ]; then lost_the_end; else lost_none; fi
 }
 
 scenario_stop_after_crash() {
