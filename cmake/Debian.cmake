@@ -23,6 +23,8 @@ foreach(component IN ITEMS PROGRAMS SHARED)
         "libc6 (>= 2.34), libgcc-s1, libpq5 (>= 13), libsqlite3-0 (>= 3.34), libssl3 (>= 3.0.0), libstdc++6 (>= 11)")
   else()
     set(CPACK_DEBIAN_${component}_PACKAGE_SHLIBDEPS ON)
+    # The libstdc++ of a compiler that the user has installed belongs to no package.
+    set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS_PRIVATE_DIRS /usr/lib/${CMAKE_SYSTEM_PROCESSOR}-linux-gnu)
   endif()
 endforeach()
 
@@ -51,8 +53,10 @@ set(CPACK_DEBIAN_SHARED_PACKAGE_SECTION libs)
 set(CPACK_DEBIAN_SHARED_PACKAGE_SUGGESTS spilo)  # `apt autoremove` then keeps a spilo that an earlier release has brought along
 # cpack's own file `shlibs` would also offer the private libraries.
 file(CONFIGURE OUTPUT debian/shlibs CONTENT "libspilo 1 libspilo1 (>= ${PROJECT_VERSION})\n")
-set(CPACK_DEBIAN_SHARED_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_LIST_DIR}/debian/triggers ${PROJECT_BINARY_DIR}/debian/shlibs)
-set(CPACK_DEBIAN_SHARED_PACKAGE_CONTROL_STRICT_PERMISSION ON)
+configure_file(${CMAKE_CURRENT_LIST_DIR}/debian/triggers debian/triggers COPYONLY)
+set(CPACK_DEBIAN_SHARED_PACKAGE_CONTROL_EXTRA ${PROJECT_BINARY_DIR}/debian/triggers ${PROJECT_BINARY_DIR}/debian/shlibs)
+# CONTROL_STRICT_PERMISSION would make `triggers` executable.
+file(CHMOD ${CPACK_DEBIAN_SHARED_PACKAGE_CONTROL_EXTRA} PERMISSIONS OWNER_READ OWNER_WRITE GROUP_READ WORLD_READ)
 set(CPACK_COMPONENT_SHARED_DESCRIPTION "high availability for PostgreSQL - shared library
 The C interface, with which programs in any language operate a cluster,
 run a node or elect a leader. The package has the guard and the server

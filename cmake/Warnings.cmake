@@ -17,6 +17,9 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # At -O2, g++ reports false positives inside libstdc++ and in Asio's coroutine frames.
   target_compile_options(spilo_warnings INTERFACE
     -Wno-maybe-uninitialized -Wno-restrict -Wno-mismatched-new-delete)
+else()
+  # doctest uses __COUNTER__ and <ciso646>.
+  target_compile_options(spilo_warnings INTERFACE -Wno-c2y-extensions -Wno-cpp)
 endif()
 if(SPILO_WERROR)
   target_compile_options(spilo_warnings INTERFACE -Werror)

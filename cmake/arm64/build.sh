@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # build.sh BUILD_DIR [TARGET…]: compiles for arm64 on Debian 12 with another CPU. Without a target,
 # it builds what a release ships, and runs the unit tests and a failover under qemu.
-# It installs qemu and conda-forge's cross compiler, as root or with sudo. The arm64 libraries are only
-# unpacked, into BUILD_DIR/sysroot. Remove that directory to get their updates.
+# It installs qemu and conda-forge's cross compiler, as root or with sudo. The arm64 libraries are
+# only unpacked, into BUILD_DIR/sysroot. Remove that directory to get their updates.
 set -euo pipefail
 [ $# -gt 0 ] || { sed -n '2,/^set /s/^# //p' "$0" >&2; exit 2; }
 top=$(cd "$(dirname "$0")/../.." && pwd -P)

@@ -144,7 +144,9 @@ done
 
 # Copy the libraries that the programs in the image need.
 binaries() { find "$target"/usr/{bin,lib,libexec} -type f \( -perm -100 -o -name '*.so*' \) -print0; }
-libraries=$({ binaries | xargs -0 ldd 2>/dev/null || true; } | grep -oE '(=> |^[[:space:]])/[^ ]+' | sed 's/^[^/]*//' | sort -u)
+# The system's libstdc++ comes first, because the loader of the image would not find that of another compiler.
+needs() { binaries | LD_LIBRARY_PATH=/usr/lib/$(uname -m)-linux-gnu xargs -0 ldd 2>/dev/null || true; }
+libraries=$(needs | grep -oE '(=> |^[[:space:]])/[^ ]+' | sed 's/^[^/]*//' | sort -u)
 for library in $libraries; do
   case $library in "$target"*) continue ;; esac
   place=$(realpath "$(dirname "$library")")

@@ -100,12 +100,13 @@ static Oid find_collation(Datum name, int encoding, Datum schema) {
 static Oid get_object(StringInfo in, int cache) {
   const Oid oid = pq_getmsgint(in, 4);
   NameData schema_name, object_name;
-  Datum schema, name = NameGetDatum(&object_name);
+  Datum schema, name;
   Oid found;
 
   if (!needs_name(cache, oid)) return oid;
   namestrcpy(&schema_name, get_text(in));
   namestrcpy(&object_name, get_text(in));
+  name = NameGetDatum(&object_name);
   schema = ObjectIdGetDatum(get_namespace_oid(NameStr(schema_name), true));
   if (cache == TYPEOID) {
     found = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, name, schema);
