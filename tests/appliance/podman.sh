@@ -59,7 +59,8 @@ stand_in() {
   local program files=$work/stand-in
   program=$(command -v "$2")
   install -D "$program" "$files/usr/local/bin/$2"
-  { ldd "$program" || true; } | { grep -oE '/[^ ]+' || true; } | xargs -r cp -L --parents -t "$files"
+  { LD_LIBRARY_PATH=/usr/lib/$(uname -m)-linux-gnu ldd "$program" || true; } |
+    { grep -oE '/[^ ]+' || true; } | xargs -r cp -L --parents -t "$files"
   tar -C "$files" -c . | podman import -q "${@:3}" - "$1" >/dev/null
   rm -rf "$files"
 }
