@@ -95,7 +95,9 @@ switch_to_node_without_module() {
   mkdir "$WORK/modules" && need mv "$BIN"/spilo-module-*.so "$WORK/modules"
   restart_agent "$PLAIN"
   need mv "$WORK/modules"/* "$BIN"
-  operate switchover --force --candidate "$PLAIN"
+  need not ctl switchover --force --candidate "$PLAIN"
+  need grep -q 'refused: .* without the server module' "$WORK/spiloctl.log"
+  operate failover --force --candidate "$PLAIN"
 }
 give_module_back() { switch_over 1 && restart_agent "$PLAIN"; }
 step_without_module() { check_sessions without_module; }
