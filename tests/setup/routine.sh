@@ -96,8 +96,11 @@ step_migration() {
 }
 
 shows_blocked_client() {
-  local_app 'BEGIN; LOCK items IN SHARE UPDATE EXCLUSIVE MODE; COMMIT' &
+  local_app 'BEGIN; LOCK items IN SHARE UPDATE EXCLUSIVE MODE; COMMIT' 2>/dev/null || true &
   soon eval "ctl sessions --blocked -f tsv | grep 127.0.0.1"
+  # The index build would wait for this client's snapshot, which is a deadlock.
+  app "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query ~ '^BEGIN; LOCK items'"
+  wait $!
 }
 has_event() { ctl events | grep -E -- "$1"; }
 
