@@ -25,7 +25,9 @@ rpm -qp --provides spilo-*.rpm | grep -F 'bundled(yaml-cpp) = ' || die "yaml-cpp
 ! rpm -qpl ./*.rpm | grep -v spilo || die "a package owns a directory of the system"
 
 root=$work/root
-rpm_in_root() { "${as_root[@]}" rpm --root "$root" --dbpath /var/lib/rpm --nodeps "$@"; }
+rpm_in_root() { # the root has no shell for the scripts
+  "${as_root[@]}" rpm --root "$root" --dbpath /var/lib/rpm --nodeps "$@" --noscripts
+}
 rpm_in_root --install ./*.rpm
 rpm_in_root --upgrade --replacepkgs ./*.rpm
 rpm_in_root --verify --all

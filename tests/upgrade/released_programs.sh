@@ -8,6 +8,9 @@ source=$(cd "$(dirname "$0")/../.." && pwd)
 read -ra further <<<"${PROGRAMS:-}"
 bin=${SPILO_RELEASED_BIN:-$1/$commit${PROGRAMS:+-${PROGRAMS// /-}}}
 
+# Several tests can need the same release at the same time.
+exec 9<"$1"
+flock 9
 if [ -z "${SPILO_RELEASED_BIN:-}" ] && [ ! -d "$bin" ]; then
   git -C "$source" cat-file -e "$commit^{commit}" || {
     echo "skipped: git can't read the release $commit here. Use a full clone, or set SPILO_RELEASED_BIN to a directory with its programs." >&2
