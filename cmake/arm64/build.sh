@@ -46,6 +46,8 @@ make_sysroot() {
 
 install_packages "${build_packages[@]}" binutils-aarch64-linux-gnu qemu-user
 install_from_conda "$consul_cache/arm64" 'gxx_impl_linux-aarch64>=15'
+# That compiler would write its own directory into each binary, as a path for libraries.
+sed -i 's/%{!static:-rpath [^}]*}//' "$consul_cache"/arm64/lib/gcc/*/*/specs
 install_server_headers 15 aarch64 # the version of Debian 12
 [ -d "$sysroot" ] || make_sysroot
 cmake -S "$top" -B "$build" -G Ninja --toolchain "$top/cmake/arm64/toolchain.cmake" \

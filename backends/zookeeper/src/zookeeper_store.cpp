@@ -386,7 +386,8 @@ template <class T, class Impl, class... Arguments>
 Async<T> with(std::shared_ptr<Impl> impl,
               Async<T> (Impl::*operation)(Arguments...),
               Arguments... arguments) {
-  co_return co_await ((*impl).*operation)(std::move(arguments)...);
+  auto call = ((*impl).*operation)(std::move(arguments)...);  // g++ 15 crashes without the name
+  co_return co_await std::move(call);
 }
 
 }  // namespace

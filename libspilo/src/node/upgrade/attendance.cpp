@@ -64,7 +64,8 @@ class Attendance {
     for (;;) {
       const bool waited = co_await context_.until(due);
       if (!waited) co_return;
-      co_await (this->*next_step())(context_.record());
+      auto step = (this->*next_step())(context_.record());  // g++ 15 crashes without the name
+      co_await std::move(step);
     }
   }
 
