@@ -15,15 +15,20 @@ from session_states import expect, outcome
 
 
 def states_move_or_are_named() -> None:
+    def is_possible(steps: object) -> bool:
+        """PostgreSQL 19 has only standard strings."""
+        return version < 190000 or states.OLD_STRINGS not in str(steps)
+
+    version = int(direct().ask("SHOW server_version_num"))
     tables = (states.MOVED + states.LOST, "app"), (states.MOVED_AS_SUPERUSER, "boss")
     for table, user in tables:
-        for steps, ask, answer in table:
+        for steps, ask, answer in (row for row in table if is_possible(row[0])):
             session = prepared(steps, user=user)
             session.move()
             session.move()  # a restored state is reported in full
             expect(outcome(lambda: session.ask(ask)), answer, str(steps)[:500])
             session.close()
-    for steps, reason in states.CLOSED:
+    for steps, reason in (row for row in states.CLOSED if is_possible(row[0])):
         expect(prepared(steps).obstacle(), reason, str(steps)[:500])
     for sql, reason in (
         ("LOAD 'auto_explain'", "loaded_library"),
