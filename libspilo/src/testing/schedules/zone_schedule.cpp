@@ -52,6 +52,9 @@ class ZoneSchedule final : public ServerWatcher {
     const auto& zone = zones_[server.host()];
     for (std::size_t host = 0; host < cluster_.size(); ++host)
       if (zones_[host] != zone && cluster_.server(host).data().has_row(row)) return;
+    // A confirmation can arrive after the disk of its sender was destroyed.
+    for (const auto& [host, data] : destroyed_)
+      if (zones_[host] != zone && data.has_row(row)) return;
     world_.violation(fmt::format(
         "zones: {} acknowledges row {}, which only zone {} has", server.name(), row, zone));
   }
@@ -150,7 +153,9 @@ class ZoneSchedule final : public ServerWatcher {
         if (zones_[other] != zone) cluster_.network().cut_both(host, other);
       if (fault != "split") cluster_.dcs().link(cluster_.node(host)).cut = true;
       if (fault == "power" || fault == "disks") cluster_.kill_host(host);
-      if (fault == "disks") cluster_.server(host).lose_data();
+      if (fault != "disks") continue;
+      destroyed_.emplace_back(host, cluster_.server(host).data());
+      cluster_.server(host).lose_data();
     }
   }
 
@@ -207,7 +212,8 @@ class ZoneSchedule final : public ServerWatcher {
   KeptCommitChecker kept_;
   Rng rng_;
   const bool promised_ = plan_.promises_second_zone();
-  std::map<std::size_t, std::uint64_t> newest_row_;  // acknowledged, by host
+  std::vector<std::pair<std::size_t, SimDataDir>> destroyed_;  // with their hosts
+  std::map<std::size_t, std::uint64_t> newest_row_;            // acknowledged, by host
 };
 
 }  // namespace
