@@ -109,6 +109,10 @@ struct Situation {
   bool is_primary() const { return node->role == NodeView::Role::primary; }
   bool is_replica() const { return node->role == NodeView::Role::replica; }
   bool is_initialized() const { return node->data_dir == NodeView::DataDir::initialized; }
+  // Whether `initialize` has a system identifier, and not only a creator's claim.
+  bool cluster_is_recorded() const {
+    return cluster->initialize && is_valid(SystemId(*cluster->initialize));
+  }
   // Whether the server runs and answers the agent's queries.
   bool server_answers() const { return node->running() && node->problem.empty(); }
   bool leads_as_primary() const { return lock_held && node->accepts_writes(); }

@@ -180,8 +180,7 @@ SyncState sync_after_us(const Situation& s) {
 }
 
 bool awaits_record(const Situation& s) {
-  if (!s.mem.bootstrapped_here || s.cluster == nullptr) return false;
-  return !s.cluster->initialize || !is_valid(SystemId(*s.cluster->initialize));
+  return s.mem.bootstrapped_here && s.cluster != nullptr && !s.cluster_is_recorded();
 }
 
 // Clients can connect before the store has recorded the cluster. If the creator is lost then, another

@@ -109,7 +109,7 @@ void withdraw_request(Plan& plan) {
 void keep_initialize(Plan& plan) {
   const auto& cluster = *plan.cluster;
   if (!is_valid(plan.node->system_id)) return;
-  if (cluster.initialize && is_valid(SystemId(*cluster.initialize))) {
+  if (plan.cluster_is_recorded()) {
     lease::end_creation(plan.memory);
     return;
   }

@@ -131,8 +131,7 @@ bool adopt_primary(Plan& plan) {
     request_grant(plan, Adopted::created);
     return plan.say("initialized a new cluster, taking the lock");
   }
-  const bool foreign_claim =
-      plan.cluster->initialize && !is_valid(SystemId(*plan.cluster->initialize));
+  const bool foreign_claim = plan.cluster->initialize && !plan.cluster_is_recorded();
   if (foreign_claim) return plan.say("waiting: another node is creating the cluster");
   if (!plan.cluster->initialize && is_valid(plan.node->system_id))
     return write_system_id(plan, "the primary that runs here already");

@@ -216,8 +216,7 @@ bool claim_cluster(Plan& plan) {
 bool copy_without_leader(Plan& plan) {
   if (!empty(plan) || !plan.unlocked) return false;
   if (!plan.id.copies_without_leader.value_or(plan.config.copies_without_leader)) return false;
-  const auto& initialize = plan.cluster->initialize;
-  if (!initialize || !is_valid(SystemId(*initialize))) return false;
+  if (!plan.cluster_is_recorded()) return false;
   // An emptied store does not tell which timelines in the archive are this cluster's. The copy
   // could follow that of a cancelled creation, and would then win the election against members that
   // have more commits.

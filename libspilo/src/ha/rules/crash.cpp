@@ -184,8 +184,7 @@ bool waits_for_leader_role(Plan& plan, const Upstream& upstream) {
 // A replica can't register the cluster in the store, so a former primary must not start as one yet.
 bool waits_for_registration(Plan& plan) {
   const auto& initialize = plan.cluster->initialize;
-  if (!plan.unlocked || !plan.is_primary() || (initialize && is_valid(SystemId(*initialize))))
-    return false;
+  if (!plan.unlocked || !plan.is_primary() || plan.cluster_is_recorded()) return false;
   return plan.say(
       "waiting: this server was a primary, and the store does not know its cluster yet{}",
       initialize ? ": a node has claimed to create one" : "");

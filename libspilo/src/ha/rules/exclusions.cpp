@@ -46,7 +46,7 @@ bool store_lacks_cluster(Plan& plan) {
   // If the first leader failed before it wrote `initialize`, `term` has the system identifier.
   const bool led_before = !initialize && is_valid(plan.node->system_id) &&
                           plan.cluster->term.system_id == plan.node->system_id;
-  const bool known = led_before || (initialize && is_valid(SystemId(*initialize)));
+  const bool known = led_before || plan.cluster_is_recorded();
   // If this node remembers the cluster, misses_members() asks every other member of it.
   if (known || (!initialize && store::store_is_blank(plan) && remembers_a_leader(plan)))
     return false;

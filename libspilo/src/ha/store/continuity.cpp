@@ -135,7 +135,7 @@ bool store_is_blank(const Situation& s) {
   // Patroni's leaders do not write `term`. So the store also counts as used if it has all three: a
   // configuration, a system identifier and a position in `status`. A configuration alone might come
   // from an operator, and `initialize` from a node that never led.
-  const bool named = s.cluster->initialize && is_valid(SystemId(*s.cluster->initialize));
+  const bool named = s.cluster_is_recorded();
   return s.cluster->config_version == dcs::Version{} || !named || s.cluster->status.optime == Lsn{};
 }
 
