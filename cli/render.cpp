@@ -97,7 +97,7 @@ std::string render_box(const Table& table) {
   for (const auto& row : table.rows)
     for (auto& column : columns) {
       auto text = cell_text(row[column.index], column.buffer);
-      tall = tall || text.find('\n') != text.npos;
+      tall = tall || text.contains('\n');
       while (!text.empty())
         column.width = std::max(column.width, display_width(take_cell_line(text)));
     }

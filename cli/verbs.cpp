@@ -17,7 +17,7 @@ std::string text_of_command(const CLI::App& command) {
     constexpr std::array<std::string_view, 10> harmless_types = {
         "MEMBER", "ZONE", "ROLE", "WHEN", "VERSION", "SEC", "TIME", "PORT", "SLOT", "PLACE"};
     if (option->get_positional() ||
-        std::ranges::count(harmless_types, type.substr(0, type.find(':'))) > 0)
+        std::ranges::contains(harmless_types, type.substr(0, type.find(':'))))
       for (const auto& value : option->results()) text += " " + value;
   }
   return text;

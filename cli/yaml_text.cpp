@@ -14,7 +14,7 @@ std::string flow_scalar(const json::Value& value) {
   while (text.ends_with('\n')) text.pop_back();
   const bool quoted = text.starts_with('\'') || text.starts_with('"');
   const bool separates = text.find_first_of(",[]{}") != text.npos;
-  const bool plain_text = value.is_string() && !quoted && text.find('\n') == text.npos;
+  const bool plain_text = value.is_string() && !quoted && !text.contains('\n');
   return plain_text && separates ? "'" + text + "'" : text;
 }
 

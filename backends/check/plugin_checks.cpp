@@ -117,7 +117,7 @@ void names_are_distinct(PluginBench& bench) {
     const auto seen = bench.get(0, record);
     demand(seen.data == record && seen.version == version,
            "a call for another name has changed the record " + shown(record));
-    demand(std::ranges::count(listed, record) > 0, "list does not give the name " + shown(record));
+    demand(std::ranges::contains(listed, record), "list does not give the name " + shown(record));
     bench.remove(1, bench.put(1, "changed", version, record), record);
   }
 }

@@ -13,9 +13,8 @@ inline bool is_word(std::string_view text, std::string_view inner, bool with_cap
            (with_capitals && letter >= 'A' && letter <= 'Z');
   };
   return !text.empty() && text.size() <= 63 && is_plain(text.front()) && is_plain(text.back()) &&
-         std::ranges::all_of(text, [&](char letter) {
-           return is_plain(letter) || inner.find(letter) != std::string_view::npos;
-         });
+         std::ranges::all_of(
+             text, [&](char letter) { return is_plain(letter) || inner.contains(letter); });
 }
 
 inline bool is_dns_label(std::string_view text) {

@@ -137,7 +137,7 @@ void from_url(const std::string& place, StoreOptions& out) {
     const auto equals = std::min(pair.find('='), pair.size());
     const auto key = pair.substr(0, equals);
     const auto value = percent_decoded(pair.substr(std::min(equals + 1, pair.size())));
-    if (std::ranges::count(keys, key, &Key::name) == 0) {
+    if (!std::ranges::contains(keys, key, &Key::name)) {
       settings.set("unknown_in_url", key);
     } else if (key == "labels") {
       auto labels = json::Value::object();

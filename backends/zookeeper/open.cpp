@@ -65,8 +65,7 @@ void check_own_acls(const Options& options, std::vector<std::string>& problems) 
   if (options.acls.empty()) return;
   int own = 0;
   for (const auto& acl : options.acls) {
-    const bool shown =
-        std::ranges::find(options.auths, acl.scheme, &Auth::scheme) != options.auths.end();
+    const bool shown = std::ranges::contains(options.auths, acl.scheme, &Auth::scheme);
     const bool any_of_ours = acl.scheme == "auth" && !options.auths.empty();
     if (acl.scheme == "world" || acl.scheme == "ip" || shown || any_of_ours) own |= acl.permissions;
   }

@@ -61,11 +61,11 @@ Exit examine_cluster(App& app, const VerbOptions& options) {
     if (count > 0 && !options.format_given) app.say(fmt::format("Accepted: {}.", code));
   }
 
-  if (std::ranges::count(findings, doctor::Level::problem, &doctor::Finding::level) > 0)
+  if (std::ranges::contains(findings, doctor::Level::problem, &doctor::Finding::level))
     return Exit::failed;
   // Other gaps can be permanent, such as the machine below a container.
   for (const auto& gap : {doctor::check::cluster, doctor::check::member, doctor::check::server})
-    if (std::ranges::count(findings, gap.code, &doctor::Finding::code) > 0) return Exit::unknown;
+    if (std::ranges::contains(findings, gap.code, &doctor::Finding::code)) return Exit::unknown;
   return Exit::done;
 }
 

@@ -66,7 +66,7 @@ void require_role(const std::string& role) {
                                                      "standby_leader",
                                                      "replica",
                                                      "standby"};
-  if (std::ranges::find(known, role) == known.end())
+  if (!std::ranges::contains(known, role))
     throw WrongArguments(
         fmt::format("There is no role '{}'. Roles are leader, primary, standby-leader, replica, "
                     "standby and any.",
@@ -193,7 +193,7 @@ Exit reinit(App& app, const VerbOptions& options) {
   const auto& view = picture.view;
   // The leader of a standby cluster can be reinitialized, too: it copies the external server.
   const bool outside = view.config && view.config->standby_cluster && view.leader &&
-                       std::ranges::count(names, view.leader->holder.str()) > 0;
+                       std::ranges::contains(names, view.leader->holder.str());
   const auto members = select_members(cluster, view, outside ? "any" : "replica", names);
   if (const auto warning = last_copy_warning(view, members);
       !warning.empty() && !outside && !app.compat())

@@ -29,7 +29,7 @@ std::string write_launcher(const std::string& directory,
                            bool may_connect) {
   namespace fs = std::filesystem;
   const auto out = fs::path(directory) / std::to_string(major) / "bin";
-  const bool is_in_path = postgres.find('/') == postgres.npos;
+  const bool is_in_path = !postgres.contains('/');
   const fs::path real =
       is_in_path ? spilo::find_executable(postgres, spilo::own_search_path()) : postgres;
   fs::create_directories(out);

@@ -163,7 +163,7 @@ void describe(CLI::App& app, Arguments& arguments) {
 Words with_strict_recovery(const Backups& plan, Words arguments) {
   std::string line = " ";
   for (const auto& word : arguments) line += word + (word == "--type" ? "=" : " ");
-  const auto has = [&](const char* text) { return line.find(text) != line.npos; };
+  const auto has = [&](const char* text) { return line.contains(text); };
   const bool keeps_own = has("restore_command=") || has("restore-command=") ||
                          has(" --type=preserve ") || has(" --type=none ") ||
                          has(" --type=standby ");

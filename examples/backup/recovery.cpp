@@ -251,8 +251,7 @@ std::string Recovery::claim(std::string place) const {
 }
 
 bool Recovery::has_claimed(const std::string& directory, const std::string& place) {
-  return ('\0' + read_text(directory + claimed_places)).find('\0' + place + '\0') !=
-         std::string::npos;
+  return ('\0' + read_text(directory + claimed_places)).contains('\0' + place + '\0');
 }
 
 // Gives each tablespace a location that the data of this machine's node do not use.
@@ -443,7 +442,7 @@ void Recovery::keep_named_databases() {
   }
 
   for (const auto& [name, oid] : *all.as_object()) {
-    if (is_system_database(name) || std::ranges::count(target_.databases, name) != 0) continue;
+    if (is_system_database(name) || std::ranges::contains(target_.databases, name)) continue;
     const auto row = " WHERE oid = " + oid.scalar_text();
     ask("UPDATE pg_database SET datallowconn = false, datistemplate = false, datconnlimit = -1" +
         row);

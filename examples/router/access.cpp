@@ -21,7 +21,7 @@ std::string checked_name(const std::string& name, bool is_database) {
   if (name == "all" || (is_database && name == "sameuser")) return name;
   const bool quoted = name.front() == '"';
   const auto plain = quoted ? without_quotes(name) : name;
-  if (plain.empty() || plain.find('"') != plain.npos || (quoted && in_quotes(plain) != name))
+  if (plain.empty() || plain.contains('"') || (quoted && in_quotes(plain) != name))
     fail("the quotes in {} are wrong", name);
 
   const bool keyword = name == "samerole" || name == "samegroup" || name == "replication";
@@ -42,7 +42,7 @@ std::string checked_names(const std::string& list, bool is_database) {
 std::vector<std::string> checked_networks(const std::string& text) {
   if (text == "all") return {"0.0.0.0/0", "::/0"};
 
-  const int family = text.find(':') == text.npos ? AF_INET : AF_INET6;
+  const int family = !text.contains(':') ? AF_INET : AF_INET6;
   const unsigned width = family == AF_INET ? 32 : 128;
   const auto slash = text.find('/');
   const char* end = text.data() + text.size();

@@ -42,7 +42,7 @@ std::vector<Member> keep_leader(const std::vector<Member>& before, std::vector<M
 
 std::vector<Member> keep_departed(const std::vector<Member>& before, std::vector<Member> now) {
   for (const auto& member : before)
-    if (std::ranges::find(now, member.endpoint, &Member::endpoint) == now.end())
+    if (!std::ranges::contains(now, member.endpoint, &Member::endpoint))
       now.push_back({member.endpoint, Member::Part::departed});
   return now;
 }

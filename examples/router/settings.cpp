@@ -74,11 +74,11 @@ std::string variable_of(std::string_view key,
 }
 
 bool has_key(std::span<const Key> keys, std::string_view name) {
-  return std::ranges::find(keys, name, &Key::name) != keys.end();
+  return std::ranges::contains(keys, name, &Key::name);
 }
 
 bool is_ipv6(const std::string& host) {
-  return host.find(':') != host.npos;
+  return host.contains(':');
 }
 
 bool is_listen_address(const std::string& host) {
@@ -383,7 +383,7 @@ Values further_settings(const Given& given) {
 
 std::string find_pgbouncer(const std::string& name, const std::string& search_path) {
   for (const auto& directory : split(search_path + ":/usr/sbin", ":")) {
-    const auto path = name.find('/') == name.npos ? directory + '/' + name : name;
+    const auto path = !name.contains('/') ? directory + '/' + name : name;
     if (::access(path.c_str(), X_OK) == 0) return path;
   }
   fail(

@@ -20,7 +20,7 @@ std::string_view without_comment(std::string_view line) {
   bool quoted = false;
   for (std::size_t at = 0; at < line.size(); ++at) {
     quoted ^= line[at] == '"';
-    const bool begins_word = at == 0 || std::string_view(" \t;").find(line[at - 1]) != line.npos;
+    const bool begins_word = at == 0 || std::string_view(" \t;").contains(line[at - 1]);
     if (line[at] == '#' && begins_word && !quoted) return line.substr(0, at);
   }
   return line;
@@ -82,7 +82,7 @@ std::vector<std::string> split(std::string_view text, std::string_view separator
   bool quoted = false;
   for (const char c : text) {
     quoted ^= c == '"';
-    if (quoted || separators.find(c) == separators.npos)
+    if (quoted || !separators.contains(c))
       parts.back() += c;
     else
       parts.emplace_back();

@@ -123,9 +123,8 @@ Listeners take_over_ports(const Place& place) {
   for (const pid_t worker : workers) {
     if ((inherited = ask_for_listeners(place.run_dir, worker))) break;
     ::kill(worker, SIGKILL);
-    ask_until(clock_now() + to_make_way, [&] {
-      return std::ranges::count(lock_holders(newest_byte, INT32_MAX), worker) == 0;
-    });
+    ask_until(clock_now() + to_make_way,
+              [&] { return !std::ranges::contains(lock_holders(newest_byte, INT32_MAX), worker); });
   }
   if (!inherited) end_unused_poolers(place);  // in such a release, one has the session port
 
@@ -263,7 +262,7 @@ int run_watched(const Settings& settings,
   bool stopping = false;
   const auto signal_workers = [&](int number) {
     auto workers = all_workers();
-    if (worker != 0 && std::ranges::count(workers, worker) == 0) workers.push_back(worker);
+    if (worker != 0 && !std::ranges::contains(workers, worker)) workers.push_back(worker);
     signal_each(workers, number);
   };
   spilo::give_back_startup_memory();

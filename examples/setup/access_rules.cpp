@@ -34,14 +34,14 @@ Words rules_of_user(const Value& node, const Value& generated, const char* key) 
 
 // The router knows no groups, files, patterns or host names.
 bool suits_router(const Words& fields) {
-  return fields.size() == 5 && fields[0].find("gss") == std::string::npos &&
+  return fields.size() == 5 && !fields[0].contains("gss") &&
          (fields[1] + fields[2]).find_first_of("+@/\"") == std::string::npos &&
          std::ranges::none_of(split(fields[1], ','),
                               [](const std::string& name) {
                                 return name == "replication" || name == "samerole" ||
                                        name == "samegroup";
                               }) &&
-         fields[3].find('/') != std::string::npos;
+         fields[3].contains('/');
 }
 
 }  // namespace
@@ -62,7 +62,7 @@ Words repeat_rejections(Value& node, const Value& generated) {
       continue;  // PostgreSQL itself rejects the router's connection
     else if (has_exception || !suits_router(fields))
       missing.push_back(rule);
-    else if (std::ranges::count(access, rule) == 0)
+    else if (!std::ranges::contains(access, rule))
       access.push_back(rule);
   }
 

@@ -15,7 +15,7 @@ constexpr int bundle_format = 2;
 
 File read_listed_file(const std::string& directory, const Value& entry) {
   const auto path = text_at(entry, "path");
-  if (!path.starts_with("/etc/") || path.find("..") != path.npos)
+  if (!path.starts_with("/etc/") || path.contains(".."))
     fail("{}{} lists '{}', which is not below /etc", directory, manifest_path, path);
 
   auto content = read_if_present(directory + path);

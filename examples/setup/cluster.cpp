@@ -13,8 +13,7 @@ constexpr std::size_t etcd_members = 3;
 
 bool is_word(std::string_view text, std::string_view further_characters, std::size_t longest) {
   const auto fits = [&](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') ||
-           further_characters.find(c) != std::string::npos;
+    return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || further_characters.contains(c);
   };
   return !text.empty() && text.size() <= longest && text[0] != '-' &&
          std::ranges::all_of(text, fits);
@@ -164,7 +163,7 @@ void place_etcd(Cluster& cluster) {
 
 bool add_machine(Cluster& cluster, Machine machine) {
   machine.joins = true;
-  if (std::ranges::count(cluster.machines, machine) > 0) return false;
+  if (std::ranges::contains(cluster.machines, machine)) return false;
 
   if (machine.etcd) std::erase(cluster.retired, machine.address);
   cluster.machines.push_back(std::move(machine));

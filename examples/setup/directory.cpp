@@ -55,7 +55,7 @@ std::string certificate_hosts(const Cluster& cluster, const Machine& machine) {
 std::string with_backslashes(std::string_view text, std::string_view special) {
   std::string out;
   for (const char c : text) {
-    if (c == '\\' || special.find(c) != special.npos) out += '\\';
+    if (c == '\\' || special.contains(c)) out += '\\';
     out += c;
   }
   return out;
@@ -90,7 +90,7 @@ void warn_of_unused_settings(const std::string& root, const Cluster& cluster) {
   std::error_code absent;
   for (const auto& entry : std::filesystem::directory_iterator(root, absent))
     if (const auto name = '/' + entry.path().filename().string();
-        name.starts_with("/settings.") && std::ranges::count(used, name) == 0)
+        name.starts_with("/settings.") && !std::ranges::contains(used, name))
       fmt::print(stderr,
                  "warning: {}{} is not used. Name it settings.NAME.yml after a database machine\n",
                  root,
@@ -296,7 +296,7 @@ Files Directory::changed_sources() const {
 }
 
 void Directory::issue_ca() {
-  if (!is_new_ && std::ranges::count(cluster.former_cas, required_source(ca_source)) == 0) return;
+  if (!is_new_ && !std::ranges::contains(cluster.former_cas, required_source(ca_source))) return;
 
   // Some clients choose among their CAs only by the name.
   auto name = "CA of " + cluster.name;
@@ -319,7 +319,7 @@ std::string Directory::trusted_cas() const {
 void Directory::issue_certificates() {
   for (const auto& machine : cluster.machines) {
     const auto name = certificate_source(machine.name);
-    if (source(name) && std::ranges::count(renewals_, machine.name) == 0) continue;
+    if (source(name) && !std::ranges::contains(renewals_, machine.name)) continue;
 
     const auto [certificate, key] = appliance::make_certificate(
         {.name = machine.name,
@@ -503,7 +503,7 @@ void Directory::print_next_steps() const {
   auto machines = cluster.machines;
   // The other machines must admit a new one first.
   std::stable_partition(machines.begin(), machines.end(), [&](const Machine& machine) {
-    return std::ranges::count(renewals_, machine.name) == 0;
+    return !std::ranges::contains(renewals_, machine.name);
   });
   for (const auto& machine : machines)
     fmt::print("  {} -> {}: sudo spilo-setup install {}\n",

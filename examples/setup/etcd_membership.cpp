@@ -116,7 +116,7 @@ void EtcdMembership::prepare() const {
   for (const auto& member : removals_) {
     if (&member != &removals_.front()) await(after(between_removals), [] { return false; });
     change({"member", "remove", member.id}, [&](const Members& members) {
-      return std::ranges::count(members, member.id, &Member::id) == 0;
+      return !std::ranges::contains(members, member.id, &Member::id);
     });
   }
   if (joins_) join();

@@ -45,7 +45,7 @@ void check_succession(Objections& out,
                       const Words& former_authorities) {
   const bool has_same_ca = last.authority == next.authority;
   const bool is_foreign =
-      !has_same_ca && std::ranges::count(former_authorities, last.authority) == 0;
+      !has_same_ca && !std::ranges::contains(former_authorities, last.authority);
   if (last.address.empty() != next.address.empty())
     out.add("a machine of the cluster can't also be an application's machine. Use another machine");
   else if (is_foreign && last.address.empty())

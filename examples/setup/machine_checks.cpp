@@ -26,14 +26,14 @@ namespace setup {
 namespace {
 
 bool has_unit(const Bundle& bundle, const std::string& unit) {
-  return std::ranges::count(bundle.units, unit) > 0;
+  return std::ranges::contains(bundle.units, unit);
 }
 
 // Returns null for a family of distributions that the table lacks.
 const spilo::Distribution* own_distribution() {
   for (const auto& line : split(read_if_present("/etc/os-release").value_or(""), '\n'))
     for (const auto& one : spilo::distributions)
-      if (line.starts_with("ID") && line.find(one.id) != line.npos) return &one;
+      if (line.starts_with("ID") && line.contains(one.id)) return &one;
   return nullptr;
 }
 
@@ -49,7 +49,7 @@ void check_packages(Objections& out, const Bundle& bundle) {
 
   Words missing;
   const auto require = [&](bool is_needed, bool is_present, std::string_view package) {
-    if (is_needed && !is_present && std::ranges::count(missing, package) == 0)
+    if (is_needed && !is_present && !std::ranges::contains(missing, package))
       missing.emplace_back(package);
   };
   require(machine.etcd, has("etcd"), names.etcd_package);
@@ -300,7 +300,7 @@ void check_node(Objections& out,
   // A renewal must also work while the repository or the store is unavailable.
   const auto backups = backup_unit(bundle.machine);
   const auto section = backup_section(rehearsal.with_final_paths(read_file(file)));
-  const bool changes = std::ranges::count(kept, installed) == 0 &&
+  const bool changes = !std::ranges::contains(kept, installed) &&
                        section != backup_section(read_if_present(installed).value_or(""));
   if (has_unit(bundle, backups) && (changes || !unit_is_enabled(backups))) {
     const auto repository = section.get_string("repository");

@@ -376,7 +376,7 @@ bool router_listens(const std::string& address, const Value& node) {
 
 std::string connection_string(const Cluster& cluster, std::vector<int> session_ports) {
   // The router's other ports are not safe for every driver, so clients then use the nodes.
-  const bool direct = std::ranges::count(session_ports, 0) > 0;
+  const bool direct = std::ranges::contains(session_ports, 0);
   if (direct) session_ports = {postgres_port};
   if (std::set(session_ports.begin(), session_ports.end()).size() == 1) session_ports.resize(1);
 

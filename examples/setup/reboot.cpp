@@ -118,7 +118,7 @@ void await_health(const Record& record, const RebootQueue& queue, const RebootOp
   await(after(std::chrono::seconds(options.wait_seconds)), [&] {
     const auto before = std::exchange(troubles, troubles_of(record, queue, options));
     for (const auto& trouble : troubles)
-      if (std::ranges::count(before, without_age(trouble), without_age) == 0)
+      if (!std::ranges::contains(before, without_age(trouble), without_age))
         fmt::print("wait    {}\n", trouble);
     return troubles.empty();
   });

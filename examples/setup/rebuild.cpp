@@ -40,7 +40,7 @@ Words admitted_networks(const Words& rules, const std::string& users) {
 }
 
 bool has_user_rules_first(const Value& node) {
-  return std::ranges::count(words_at(node, "postgresql.pg_hba"), local_replication_rule) > 0;
+  return std::ranges::contains(words_at(node, "postgresql.pg_hba"), local_replication_rule);
 }
 
 Words client_networks(const Value& node, std::size_t machines) {
@@ -100,7 +100,7 @@ std::vector<Machine> machines_of(const Value& node,
   known[record.address].zone = text_at(node, "site");
   for (const auto& text : given) {
     const auto machine = parse_machine(text);
-    if (std::ranges::count(out, machine.address, &Machine::address) == 0)
+    if (!std::ranges::contains(out, machine.address, &Machine::address))
       objections.add(
           "this machine's files know no machine at {}. Add it later, with `spilo-setup add`",
           machine.address);

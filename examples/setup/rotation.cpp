@@ -122,7 +122,7 @@ void check_passwords(Objections& out, const Installation& installation) {
   const auto next = passwords_of(node_in(bundle));
   std::string problem;
   for (const auto& password : passwords_of(parse_mapping(*text, file))) {
-    if (password.empty() || std::ranges::count(next, password) > 0) continue;
+    if (password.empty() || std::ranges::contains(next, password)) continue;
     const auto members = listed_members(file, problem);
     const auto leader = leader_address(members.value_or(Array{}), bundle.nodes);
     if (!leader.empty() && admits_replication(leader, password))

@@ -35,7 +35,7 @@ bool unit_is_enabled(const std::string& unit) {
 std::vector<UnitStep> plan_units(const Words& wanted, const Words& former, bool files_change) {
   std::vector<UnitStep> out;
   for (const auto& unit : former)
-    if (std::ranges::count(wanted, unit) == 0) out.push_back({"stop", unit, {"disable", "--now"}});
+    if (!std::ranges::contains(wanted, unit)) out.push_back({"stop", unit, {"disable", "--now"}});
 
   for (const auto& unit : wanted) {
     if (!unit_runs(unit) || !unit_is_enabled(unit))

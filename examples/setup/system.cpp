@@ -156,7 +156,7 @@ std::optional<std::string> ip_address(const std::string& text) {
 }
 
 bool is_ipv6(std::string_view address) {
-  return address.find(':') != address.npos;
+  return address.contains(':');
 }
 
 std::string with_port(const std::string& address, int port) {
@@ -230,7 +230,7 @@ void use_plain_environment() {
 
 std::string shell_word(const std::string& word) {
   const auto is_plain = [](unsigned char c) {
-    return std::isalnum(c) != 0 || std::string_view("/._-").find(char(c)) != std::string::npos;
+    return std::isalnum(c) != 0 || std::string_view("/._-").contains(char(c));
   };
   return std::ranges::all_of(word, is_plain) ? word : spilo::shell_word(word);
 }

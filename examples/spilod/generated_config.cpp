@@ -75,7 +75,7 @@ Value rules_in(const std::string& path) {
 // Paths belong to this machine. Commands and the parameters of extensions can contain secrets, which
 // each reader of the store would see.
 bool stays_in_file(const std::string& name, const std::string& value) {
-  return value.starts_with('/') || name.ends_with("_command") || name.find('.') != name.npos ||
+  return value.starts_with('/') || name.ends_with("_command") || name.contains('.') ||
          name.starts_with("ssl") || name == "synchronous_standby_names";
 }
 

@@ -75,8 +75,8 @@ void print_problems(const std::vector<config::Problem>& problems) {
 }
 
 bool has_errors(const std::vector<config::Problem>& problems) {
-  return std::ranges::count(
-             problems, config::Problem::Severity::error, &config::Problem::severity) > 0;
+  return std::ranges::contains(
+      problems, config::Problem::Severity::error, &config::Problem::severity);
 }
 
 // Writes problems of the configuration to the node's own log, where the node's operator looks for

@@ -129,7 +129,7 @@ std::string node_request(std::string_view node, std::string_view dc) {
 }
 
 bool is_node_unknown(std::string_view refusal) noexcept {
-  return refusal.find("Missing node registration") != std::string_view::npos;
+  return refusal.contains("Missing node registration");
 }
 
 std::string session_request(std::string_view name,
@@ -343,7 +343,7 @@ Refusal parse_refusal(std::string_view body, const Plan& plan) {
     out.text.append(out.text.empty() ? "" : "; ").append(what);
     // If Consul returns errors, the transaction was certainly not done. The text is only used to
     // tell a missing permission from a condition that did not hold.
-    const bool denied = what.find("ermission denied") != std::string::npos;
+    const bool denied = what.contains("ermission denied");
     const auto part = plan.parts[static_cast<std::size_t>(*at)];
     const auto why = denied                            ? Refusal::Why::denied
                      : part == Plan::Part::requirement ? Refusal::Why::requirement
@@ -381,7 +381,7 @@ constexpr Meaning meanings[] = {
 }  // namespace
 
 bool is_rate_limit(int status, std::string_view body) noexcept {
-  return status == 503 && body.find("rate limit exceeded") != body.npos;
+  return status == 503 && body.contains("rate limit exceeded");
 }
 
 errc meaning(int status, Kind kind) noexcept {

@@ -72,7 +72,7 @@ Result<std::string> service_request(const RegistrationOptions& options, const Se
 bool has_other_role(std::string_view service, std::string role) {
   const auto document = json::parse_or_null(service);
   const auto has = [&](std::string_view name) {
-    return std::ranges::count(json::items_of(document.find("Tags")), json::Value(name)) > 0;
+    return std::ranges::contains(json::items_of(document.find("Tags")), json::Value(name));
   };
   std::ranges::replace(role, '_', '-');
   return !has(role) && (has("primary") || has("replica") || has("standby-leader"));

@@ -212,7 +212,7 @@ Async<void> Members::ask_for_v2_cluster(MemberPtr member, TimePoint deadline) {
     const auto status = response->status();
     // The keys of Patroni's leader and members have a ttl, so a ttl in the answer shows a running
     // cluster. The search text can't be part of a value, because quotes in a value are escaped.
-    const bool is_alive = response->body().find("\"ttl\":") != std::string::npos;
+    const bool is_alive = response->body().contains("\"ttl\":");
     // Status 401: only users of API v2 may see the keys. So assume that there are some.
     if ((status == 200 && (is_alive || !*moved)) || (status == 401 && !*moved))
       co_return Error(

@@ -299,7 +299,7 @@ Result<ServerVersion> parse_version(std::string_view body) {
   }
   // A server written in Go answers with this text if it expected TLS.
   constexpr std::string_view wrong_scheme = "HTTP request to an HTTPS server";
-  if (body.find(wrong_scheme) != std::string_view::npos)
+  if (body.contains(wrong_scheme))
     return Error(errc::protocol,
                  "it speaks TLS: its address must begin with https (protocol: https)");
   return Error(errc::protocol,
@@ -407,8 +407,7 @@ constexpr Meaning meanings[] = {
 
 errc meaning(const Refusal& refusal, Kind kind) noexcept {
   // etcd calls a missing login an invalid argument. In both cases nothing was done.
-  if (refusal.grpc_code == 3 && refusal.text.find("user name is empty") != std::string::npos)
-    return errc::denied;
+  if (refusal.grpc_code == 3 && refusal.text.contains("user name is empty")) return errc::denied;
   for (const auto& row : meanings)
     if (row.grpc_code == refusal.grpc_code)
       return kind == Kind::read ? row.read : kind == Kind::write ? row.write : row.lease;
@@ -423,7 +422,7 @@ errc meaning(const Refusal& refusal, Kind kind) noexcept {
 }
 
 std::string with_advice(const Refusal& refusal) {
-  if (refusal.grpc_code == 8 && refusal.text.find("space exceeded") != std::string::npos)
+  if (refusal.grpc_code == 8 && refusal.text.contains("space exceeded"))
     return refusal.text +
            " (etcd takes no writes, so no node can take the lock: compact and defragment etcd, and "
            "run `etcdctl alarm disarm`)";
@@ -431,7 +430,7 @@ std::string with_advice(const Refusal& refusal) {
   if (refusal.http_status == 404)
     return refusal.text +
            " (etcd's JSON gateway is off: set enable-grpc-gateway: true in its configuration file)";
-  if (refusal.http_status == 400 && refusal.text.find("CommonName") != std::string::npos)
+  if (refusal.http_status == 400 && refusal.text.contains("CommonName"))
     return refusal.text +
            " (with authentication on, etcd's JSON gateway takes no client certificate that has a "
            "common name: use one without, and username and password)";

@@ -47,7 +47,7 @@ void Members::drop_unnamed() {
   std::erase_if(members_, [](const auto& member) {
     return !member->configured && !member->published && !member->listed;
   });
-  if (std::ranges::find(members_, current_) != members_.end()) return;
+  if (std::ranges::contains(members_, current_)) return;
   current_ = nullptr;
   if (!members_.empty()) current_ = members_[chance(members_.size())];
 }

@@ -7,8 +7,8 @@ namespace spilo::etcd {
 namespace {
 
 bool requires_something_of(const dcs::Transaction& transaction, const std::string& key) {
-  return std::ranges::count(transaction.requirements(), key, &dcs::Transaction::Requirement::key) >
-         0;
+  return std::ranges::contains(
+      transaction.requirements(), key, &dcs::Transaction::Requirement::key);
 }
 
 bool binds_contended(const dcs::Transaction& transaction, const dcs::Transaction::Change& change) {

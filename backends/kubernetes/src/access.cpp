@@ -98,7 +98,7 @@ Result<void> read_plugin(const json::Value& exec,
                          CredentialPlugin& out) {
   const auto command = exec.get_string("command");
   if (command.empty()) return unusable("exec has no command");
-  const bool in_path = command.find('/') == std::string::npos;
+  const bool in_path = !command.contains('/');
   out.command.push_back(in_path ? command : (user.directory / command).string());
   for (const auto& one : json::items_of(exec.find("args")))
     out.command.push_back(one.scalar_text());
@@ -158,7 +158,7 @@ Result<Access> from_kubeconfig(const std::string& paths, std::string context_nam
 }
 
 Result<Access> from_pod(const AccessSources& sources) {
-  const bool ipv6 = sources.pod_host.find(':') != std::string::npos;
+  const bool ipv6 = sources.pod_host.contains(':');
   auto server = net::Url::parse(fmt::format("https://{}:{}",
                                             ipv6 ? "[" + sources.pod_host + "]" : sources.pod_host,
                                             sources.pod_port.empty() ? "443" : sources.pod_port));

@@ -135,8 +135,8 @@ net::HttpRequest Api::request_for(const std::string& method,
     request.header("Content-Type",
                    method == "PATCH" ? "application/merge-patch+json" : "application/json");
   // The adapter needs only the metadata of an object. The rest of a Pod is several times as large.
-  const bool is_list = method == "GET" && path.find('?') != std::string::npos;
-  const bool is_watch = path.find("&watch=") != std::string::npos;
+  const bool is_list = method == "GET" && path.contains('?');
+  const bool is_watch = path.contains("&watch=");
   request.header("Accept",
                  fmt::format("application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1,"
                              "application/json",

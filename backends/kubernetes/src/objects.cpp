@@ -83,7 +83,7 @@ Async<Known> KubernetesStore::Impl::list(TimePoint deadline) {
     for (const auto& item : json::items_of(answer->find("items"))) found.push_back(object_in(item));
     // An object that lacks our labels can still hold the lock. The next write adds them.
     const auto lock_name = name_of(lock_place, options.scope.str(), options.use_endpoints);
-    if (std::ranges::count(found, lock_name, &Object::name) == 0) {
+    if (!std::ranges::contains(found, lock_name, &Object::name)) {
       const auto by_name = co_await api.get(objects_path() + "/" + lock_name, deadline);
       if (!by_name && !by_name.error().is(errc::not_found)) co_return by_name.error();
       if (by_name) found.push_back(object_in(*by_name));

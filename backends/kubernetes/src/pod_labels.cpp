@@ -83,7 +83,7 @@ Object PodLabels::as_it_should_be(const Object& pod) const {
   } else if (node_->role == "replica" && node_->state == "running") {
     set_role(options_.follower_label_value, "replica");
   }
-  if (std::ranges::count(bootstrap_states, node_->state) > 0)
+  if (std::ranges::contains(bootstrap_states, node_->state))
     out.labels.insert(options_.bootstrap_labels.begin(), options_.bootstrap_labels.end());
   if (const auto* member = stored(keys::members + options_.pod))
     if (auto status = json::parse(member->value))

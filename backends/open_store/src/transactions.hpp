@@ -30,8 +30,8 @@ inline bool requires_absent(const Transaction& transaction, std::string_view key
 }
 
 inline bool binds_a_key(const Transaction& transaction) {
-  return std::ranges::count(
-             transaction.changes(), Binding::session, &Transaction::Change::binding) > 0;
+  return std::ranges::contains(
+      transaction.changes(), Binding::session, &Transaction::Change::binding);
 }
 
 }  // namespace spilo::dcs

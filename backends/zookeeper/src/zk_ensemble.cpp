@@ -22,7 +22,7 @@ Async<Ensemble::Mode> Ensemble::mode_of(Server server, TimePoint deadline) {
   const auto answer = co_await ask_server(executor_, clock_, std::move(server), "srvr", deadline);
   if (answer.has_error() && answer.error().is(errc::cancelled)) co_return answer.error();
   const auto says = [&](std::string_view mode) {
-    return answer.has_value() && answer->find(fmt::format("Mode: {}\n", mode)) != std::string::npos;
+    return answer.has_value() && answer->contains(fmt::format("Mode: {}\n", mode));
   };
   if (says("standalone")) co_return Mode::standalone;
   if (!says("leader") && !says("follower") && !says("observer")) co_return Mode::unknown;

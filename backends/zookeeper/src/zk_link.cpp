@@ -272,7 +272,7 @@ void Link::add_auth(const Auth& auth) {
 
 void Link::use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls) {
   for (const auto& auth : auths) {
-    if (std::ranges::count(auths_, auth) > 0) continue;
+    if (std::ranges::contains(auths_, auth)) continue;
     auths_.push_back(auth);
     if (handle_ == nullptr) continue;  // open() adds it
     add_auth(auth);

@@ -214,7 +214,7 @@ void Known::clear() {
 std::vector<std::string> unknown_keys(const Transaction& transaction, const Known& known) {
   std::vector<std::string> out;
   const auto add = [&](const std::string& key) {
-    if (known.find(key) == nullptr && std::ranges::find(out, key) == out.end()) out.push_back(key);
+    if (known.find(key) == nullptr && !std::ranges::contains(out, key)) out.push_back(key);
   };
   for (const auto& requirement : transaction.requirements()) add(requirement.key);
   for (const auto& change : transaction.changes()) add(change.key);
@@ -236,15 +236,14 @@ std::vector<std::string> folders_of(const Plan& plan) {
     for (auto slash = step.path.find('/', 1); slash != std::string::npos;
          slash = step.path.find('/', slash + 1)) {
       auto folder = step.path.substr(0, slash);
-      if (std::ranges::find(out, folder) == out.end()) out.push_back(std::move(folder));
+      if (!std::ranges::contains(out, folder)) out.push_back(std::move(folder));
     }
   }
   return out;
 }
 
 std::optional<std::string> why_no_key(std::string_view key) {
-  if (key.empty() || key.starts_with('/') || key.ends_with('/') ||
-      key.find("//") != std::string_view::npos)
+  if (key.empty() || key.starts_with('/') || key.ends_with('/') || key.contains("//"))
     return "has an empty part";
   for (const char letter : key)
     if (static_cast<unsigned char>(letter) < 0x20 || letter == 0x7f)

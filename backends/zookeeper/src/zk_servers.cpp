@@ -21,7 +21,7 @@ namespace {
 using tcp = asio::ip::tcp;
 
 std::string endpoint_text(const std::string& address, std::uint16_t port) {
-  const bool is_v6 = address.find(':') != std::string::npos;
+  const bool is_v6 = address.contains(':');
   return is_v6 ? fmt::format("[{}]:{}", address, port) : fmt::format("{}:{}", address, port);
 }
 

@@ -94,7 +94,7 @@ std::string NodeFile::follow_user_file() {
     return fmt::format("AGENT_CONFIGURATION_FILE: changes {}; restart the container", key);
 
   for (const auto& warning : made.warnings)
-    if (std::ranges::count(configuration_.warnings, warning) == 0)
+    if (!std::ranges::contains(configuration_.warnings, warning))
       write_log(json_, "warning: " + warning);
   facts_ = std::move(next);
   configuration_ = std::move(made);

@@ -88,7 +88,7 @@ std::string repository_problem(const Configuration& configuration, bool json) {
     write_log(json, "warning: " + problem + ". The cluster exists, so this node starts anyway");
   }
   if (asked.ok()) return {};
-  if (asked.output.find("has no configuration") == std::string::npos)
+  if (!asked.output.contains("has no configuration"))
     return "the store does not tell whether this cluster exists: " + asked.words();
   if (standby.empty()) return refusal_of_empty_cluster(configuration);
   return fmt::format(

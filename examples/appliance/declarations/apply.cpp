@@ -111,8 +111,7 @@ class Applier {
   void refuse_undeclared_members(const std::string& role) const {
     std::string declared = "''";
     for (const auto& other : roles_)
-      if (std::ranges::count(other.member_of, role) != 0)
-        declared += ", " + quoted_text(other.name);
+      if (std::ranges::contains(other.member_of, role)) declared += ", " + quoted_text(other.name);
 
     const auto member = cluster_.row(fmt::format(
         "SELECT rolname FROM pg_auth_members JOIN pg_roles r ON r.oid = member WHERE NOT rolsuper "
@@ -139,7 +138,7 @@ class Applier {
       say("was created");
     } else if (!attributes.empty()) {
       for (const char* right : {" superuser", " replication", " bypassrls", " createrole"})
-        if (attributes.find(right) != attributes.npos) refuse_undeclared_members(role.name);
+        if (attributes.contains(right)) refuse_undeclared_members(role.name);
       cluster_.execute("ALTER ROLE " + quoted_name(role.name) + attributes);
       say("now has" + attributes);
     }

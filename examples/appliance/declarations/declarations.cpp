@@ -71,7 +71,7 @@ class DeclarationReader {
                   const std::string& path,
                   const std::vector<std::string_view>& known) {
     for (const auto& [key, value] : members(&keys, path))
-      if (std::ranges::find(known, key) == known.end())
+      if (!std::ranges::contains(known, key))
         refuse(path,
                fmt::format("has the unknown key \"{}\"; the keys are {}",
                            one_line_name(key),

@@ -44,9 +44,8 @@ bool DeclarationKeeper::is_primary() const {
   const auto has = [&](const char* name) {
     return ::access((server_.data_dir + name).c_str(), F_OK) == 0;
   };
-  return versions_of({pid_file_}) != stale_pid_file_ &&
-         read_text(pid_file_).find("\nready") != std::string::npos && !has("/standby.signal") &&
-         !has("/recovery.signal");
+  return versions_of({pid_file_}) != stale_pid_file_ && read_text(pid_file_).contains("\nready") &&
+         !has("/standby.signal") && !has("/recovery.signal");
 }
 
 void DeclarationKeeper::look() {

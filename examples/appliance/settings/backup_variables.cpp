@@ -25,7 +25,7 @@ using spilo::config::Environment;
 namespace json = spilo::json;
 
 bool is_remote(const Repository& repository) {
-  return repository.address.find("://") != std::string::npos;
+  return repository.address.contains("://");
 }
 
 bool asks_walg_to_encrypt(std::string_view name) {

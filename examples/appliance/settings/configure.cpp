@@ -127,13 +127,13 @@ void check_placeholders(Draft& draft) {
 // True if the table contains the default value itself. For some variables it only contains a
 // description, such as "POD_IP:PGPORT".
 bool is_literal(const Variable& row) {
-  return !row.otherwise.empty() && row.otherwise.find(':') == std::string_view::npos;
+  return !row.otherwise.empty() && !row.otherwise.contains(':');
 }
 
 // Adds the port to an address that has none. An IPv6 address also gets brackets.
 std::string with_port(const std::string& address, std::int64_t port) {
   const auto colons = std::ranges::count(address, ':');
-  if (colons == 1 || address.find("]:") != address.npos) return address;
+  if (colons == 1 || address.contains("]:")) return address;
   const bool bare = colons > 1 && !address.starts_with('[');
   return fmt::format("{}{}{}:{}", bare ? "[" : "", address, bare ? "]" : "", port);
 }

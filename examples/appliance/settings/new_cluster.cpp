@@ -49,7 +49,7 @@ void complete_initdb(Draft& draft) {
   for (const auto& [name, setting] : options) add(name, setting);
   if (!has("locale") && !has("no-locale") && !has("lc-")) {
     auto locale = draft.value("INITDB_LOCALE");
-    if (locale.find('.') == locale.npos) locale += ".UTF-8";
+    if (!locale.contains('.')) locale += ".UTF-8";
     add("locale", locale);
   }
   if (!draft.out.wal_dir.empty() && !has("waldir") && !has("X")) add("waldir", draft.out.wal_dir);

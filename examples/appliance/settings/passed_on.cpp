@@ -55,8 +55,7 @@ void add_variables(Draft& draft,
 // If the list has IPv6 addresses such as [fd00::1]:2379, returns it with quotes around each
 // address. Without quotes, YAML would read the brackets as the start of a list.
 std::string host_list(const std::string& text) {
-  if (text.find("]:") == text.npos || text.starts_with("[\"") || text.starts_with("['"))
-    return text;
+  if (!text.contains("]:") || text.starts_with("[\"") || text.starts_with("['")) return text;
   std::string out;
   for (std::size_t at = 0; at <= text.size();) {
     const auto end = std::min(text.find(',', at), text.size());
@@ -94,7 +93,7 @@ void set_store(Draft& draft) {
   for (const auto& [name, text] : draft.environment) {
     const auto prefix = name.substr(0, name.find('_'));
     if (variables_yield(lower_case(prefix))) continue;
-    if (std::ranges::count(sections, lower_case(prefix)) == 0 || prefix == name || text.empty() ||
+    if (!std::ranges::contains(sections, lower_case(prefix)) || prefix == name || text.empty() ||
         is_service_link(name, text))
       continue;
     auto rest = name.substr(prefix.size() + 1);

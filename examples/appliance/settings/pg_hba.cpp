@@ -50,7 +50,7 @@ bool decides(std::string_view rule, const Need& need) {
   const auto fields = fields_of(rule);
   if (fields.size() < 5 || !fields[0][0].starts_with("host")) return false;
   const auto has = [&](std::size_t field, std::string_view word) {
-    return field < fields.size() && std::ranges::count(fields[field], word) != 0;
+    return field < fields.size() && std::ranges::contains(fields[field], word);
   };
   if (!has(1, need.database) && (need.database == "replication" || !has(1, "all"))) return false;
 

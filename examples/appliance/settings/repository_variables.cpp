@@ -89,7 +89,7 @@ RepositoryOptions RepositoryReader::read(const Place& place,
   names_.names[BackupField::repository] = variable;
   const auto& text = *lookup_.find(variable);
   if (place.storage == Storage::directory) {
-    if (!text.starts_with('/') || text.find("://") != text.npos)
+    if (!text.starts_with('/') || text.contains("://"))
       errors_.push_back(fmt::format("{}: must be an absolute path, but is \"{}\"", variable, text));
     out.path = fmt::format("/{}/{}", without_slashes(text), directory(scope));
     return out;

@@ -20,11 +20,11 @@ bool is_secret(const std::string& key, const std::string& text) {
   const auto last = lower_case(dot == key.npos ? key : key.substr(dot + 1));
   if (last == "password_encryption" || last.ends_with("_file")) return false;
   for (const char* word : {"password", "passphrase", "secret", "token"})
-    if (last.find(word) != last.npos && last != "server_tokens") return true;
+    if (last.contains(word) && last != "server_tokens") return true;
   for (const char* section : {"auth_data", "set_acls", "extra_headers"})
-    if (key.find(section) != key.npos) return true;
+    if (key.contains(section)) return true;
   const auto scheme = text.find("://");
-  return lower_case(text).find("password") != text.npos ||
+  return lower_case(text).contains("password") ||
          (scheme != text.npos && text.find('@', scheme) != text.npos);
 }
 

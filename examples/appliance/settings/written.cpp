@@ -24,7 +24,7 @@ bool is_password(std::string_view name) {
   return !lower.ends_with("_file") &&
          std::ranges::any_of(
              std::initializer_list<std::string_view>{"password", "passphrase", "secret", "token"},
-             [&](auto word) { return lower.find(word) != lower.npos; });
+             [&](auto word) { return lower.contains(word); });
 }
 
 }  // namespace
@@ -33,7 +33,7 @@ std::vector<std::string> clean_values(spilo::config::Environment& environment) {
   std::vector<std::string> warnings;
   for (auto& [name, value] : environment) {
     const std::string_view line(value.data(), value.find_last_not_of("\r\n") + 1);
-    if (line.find('\n') != line.npos) continue;  // YAML, or a certificate
+    if (line.contains('\n')) continue;  // YAML, or a certificate
     const auto inner = spilo::trimmed(line, " \t");
     if (!is_password(name)) {
       value = std::string(

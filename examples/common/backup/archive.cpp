@@ -114,7 +114,7 @@ std::vector<Fork> parse_forks(std::string_view history) {
     std::string position;
     if (!(words >> parent >> position)) continue;
     // PostgreSQL does not translate the reason.
-    const bool rollback = line.find("no recovery target specified") == line.npos;
+    const bool rollback = !line.contains("no recovery target specified");
     if (const auto lsn = spilo::parse_lsn(position))
       out.push_back({parent, to_int(*lsn), rollback});
   }

@@ -218,8 +218,7 @@ class Keeper {
   }
 
   std::string advice_for(const Outcome& outcome) const {
-    if (outcome.output.find("is not later than latest backup label") == std::string::npos)
-      return {};
+    if (!outcome.output.contains("is not later than latest backup label")) return {};
     return fmt::format(
         ". The clock was ahead when the last backup was made. Set another {}, such as -2, on each "
         "node, restart the nodes, and run `{}`",

@@ -30,8 +30,7 @@ std::int64_t newest(const Catalog& catalog, std::string_view types, spilo::WallT
   const auto latest = seconds_of(now + std::chrono::hours(1));  // clocks of nodes differ a little
   std::int64_t out = 0;
   for (const auto& backup : catalog.backups)
-    if (types.find(backup.type) != types.npos && backup.start <= latest)
-      out = std::max(out, backup.start);
+    if (types.contains(backup.type) && backup.start <= latest) out = std::max(out, backup.start);
   return out;
 }
 
@@ -80,8 +79,7 @@ std::optional<spilo::Error> failure_in(const spilo::json::Value& about) {
     // The agent shows only the end of a long message. Two lines have the cause; hints follow them.
     const auto whole = status->get_string("message");
     const auto reason = one_line(whole.substr(0, whole.find('\n', whole.find('\n') + 1)));
-    const bool garbled =
-        reason.find("CryptoError") != reason.npos || reason.find("FormatError") != reason.npos;
+    const bool garbled = reason.contains("CryptoError") || reason.contains("FormatError");
     return spilo::Error(garbled ? spilo::errc::denied : spilo::errc::command_failed,
                         fmt::format("status {} of pgBackRest: {}", *code, reason));
   }
@@ -153,7 +151,7 @@ spilo::Result<Catalog> parse_walg_catalog(std::string_view text) {
   const auto backups = list_in(text);
   if (!backups) {
     // For an empty repository, some versions of wal-g print only this log line.
-    if (text.find("No backups found") != text.npos) return out;
+    if (text.contains("No backups found")) return out;
     return no_list(text);
   }
   for (const auto& entry : *backups) {
@@ -261,7 +259,7 @@ bool backups_are_late(const Backups& plan, const Catalog& catalog, spilo::WallTi
 }
 
 std::optional<spilo::WallTime> time_with_zone(const std::string& text) {
-  return text.find(':') != text.npos ? spilo::codec::parse_wall_time(text) : std::nullopt;
+  return text.contains(':') ? spilo::codec::parse_wall_time(text) : std::nullopt;
 }
 
 std::string utc_text(std::int64_t seconds) {

@@ -65,8 +65,7 @@ spilo::Result<Inspection> inspect_backup(const Backups& plan, const Backup& back
   const auto listed = ask({"--recurse", "repo-ls", directory});
   if (!listed.ok()) return failure(listed.words());
   // The listing of a repository that is not mounted is empty, and proves nothing.
-  if (listed.output.find("backup.manifest") == std::string::npos)
-    return failure("its manifest is missing");
+  if (!listed.output.contains("backup.manifest")) return failure("its manifest is missing");
   const auto manifest = ask({"repo-get", directory + "/backup.manifest"});
   if (!manifest.ok()) return failure(manifest.words());
   return compare_with_manifest(manifest.output, listed.output);

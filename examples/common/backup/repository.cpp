@@ -161,7 +161,7 @@ S3Service s3_service(const RepositoryOptions& options) {
   S3Service out{s3.region, without_slashes(without_scheme(s3.endpoint))};
   out.path_style = s3.path_style.value_or(!amazon);
 
-  if (out.region.empty() && s3.endpoint.find(".amazonaws.com") != std::string::npos)
+  if (out.region.empty() && s3.endpoint.contains(".amazonaws.com"))
     out.region = region_in(s3.endpoint);
   if (out.region.empty()) out.region = region_in(options.bucket);
   if (out.region.empty() && !amazon) out.region = "us-east-1";

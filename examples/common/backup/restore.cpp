@@ -358,7 +358,7 @@ void restore_clone(const RestoreOptions& options) {
   const auto& route = plan.route;
   const auto& backup = route.backup;
   if (!options.majors.empty() && !backup.version.empty() &&
-      (" " + options.majors + " ").find(" " + backup.version + " ") == std::string::npos)
+      !(" " + options.majors + " ").contains(" " + backup.version + " "))
     fail(
         "the backup belongs to PostgreSQL {0}, but this image has {1}; use an image with "
         "PostgreSQL {0}",

@@ -58,7 +58,7 @@ std::string complete_repository(const Backups& plan,
     return plan.options.tool_options.contains(prefix + name);
   };
   if (!has("path")) errors.push_back({BackupField::tool_options, prefix + "path is not set"});
-  if (!has("cipher-type") && plan.own.conf.find("\nrepo1-cipher-type=") != std::string::npos)
+  if (!has("cipher-type") && plan.own.conf.contains("\nrepo1-cipher-type="))
     errors.push_back(
         {BackupField::tool_options,
          fmt::format(
@@ -81,7 +81,7 @@ void add_tool_options(Backups& plan, std::vector<FieldProblem>& errors) {
   for (const auto& [name, value] : plan.options.tool_options) {
     auto refusal = refusal_of(name, value);
     if (const auto own = conf.find("\n" + name + "="); refusal.empty() && own != conf.npos) {
-      if (std::ranges::count(default_options, name) == 0)
+      if (!std::ranges::contains(default_options, name))
         refusal = "has a setting of its own";
       else
         conf.erase(own, conf.find('\n', own + 1) - own);
@@ -120,7 +120,7 @@ std::string tool_options_problem(const Backups& plan, const std::string& config)
   }
   for (const auto& [name, value] : plan.options.tool_options)
     if (const auto plain = std::regex_replace(name, std::regex("^repo\\d+"), "repo");
-        known.find("\n  --" + plain + " ") == known.npos)
+        !known.contains("\n  --" + plain + " "))
       return fmt::format("{}: the installed pgBackRest has no option {}", field, name);
 
   // Without a file to push, this command ends right after it has checked its options.

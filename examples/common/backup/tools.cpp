@@ -68,8 +68,7 @@ Catalog catalog_of(const std::string& config,
 
 bool is_locked(const Outcome& outcome) {
   constexpr int lock_status = 50;  // also for a lock file that can't be created
-  return outcome.status == lock_status &&
-         outcome.output.find("another pgBackRest") != std::string::npos;
+  return outcome.status == lock_status && outcome.output.contains("another pgBackRest");
 }
 
 Words expire_command(const Backups& plan, const Catalog& catalog) {

@@ -108,13 +108,13 @@ Words archive_get(const WalRequest& request) {
 // archive_command, so more attempts to archive would delay the shutdown.
 bool runs(const fs::path& wal) {
   const auto status = read_text(wal.parent_path().parent_path() / "postmaster.pid");
-  return status.find("\nready") != std::string::npos;
+  return status.contains("\nready");
 }
 
 // Returns true if pgBackRest's message says that the stanza does not exist, or that it has another
 // version of PostgreSQL than the data of this WAL file. The keeper mends both.
 bool lacks_stanza(const std::string& message, const fs::path& wal) {
-  const auto has = [&](const std::string& words) { return message.find(words) != message.npos; };
+  const auto has = [&](const std::string& words) { return message.contains(words); };
   const auto major = data_major(wal.parent_path() / "..");
   return has("stanza-create") ||
          (has("stanza version ") && !has(fmt::format("stanza version {},", major)));
@@ -269,7 +269,7 @@ class StrictRequest {
   bool may_hide_timeline() const {
     constexpr std::string_view start = "START WAL LOCATION: ", file = "(file ";
     const auto label = first_line(data_dir_ / "backup_label");
-    if (!label.starts_with(start) || label.find(file) == label.npos) return false;
+    if (!label.starts_with(start) || !label.contains(file)) return false;
     const auto own = timeline_of(label.substr(label.find(file) + file.size()));
     return timeline_of(name_) > std::max(own, *route().rbegin());
   }

@@ -40,8 +40,7 @@ void note_system_id(const std::string& data_dir, const std::string& system_id) {
 
 bool had_system_id(const std::string& data_dir, const std::string& system_id) {
   return !system_id.empty() &&
-         ("\n" + read_text(data_dir + system_ids)).find("\n" + system_id + "\n") !=
-             std::string::npos;
+         ("\n" + read_text(data_dir + system_ids)).contains("\n" + system_id + "\n");
 }
 
 std::string saved_settings_file(const std::string& data_dir) {

@@ -35,7 +35,7 @@ bool starts_with_any(std::string_view name, std::initializer_list<std::string_vi
 bool is_service_link(std::string_view name, std::string_view text) {
   return text.starts_with("tcp://") || text.starts_with("udp://") ||
          std::ranges::any_of(std::array{"_SERVICE_", "_TCP", "_UDP"},
-                             [&](const char* part) { return name.find(part) != name.npos; });
+                             [&](const char* part) { return name.contains(part); });
 }
 
 }  // namespace appliance

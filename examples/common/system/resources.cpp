@@ -32,9 +32,8 @@ std::vector<std::string> control_groups(const std::string& root, const std::stri
     const auto rest = line.find(':', names + 1);
     if (names == line.npos || rest == line.npos) continue;
     const auto controllers = "," + line.substr(names + 1, rest - names - 1) + ",";
-    if (controllers == ",,"
-            ? controller.empty()
-            : !controller.empty() && controllers.find("," + controller + ",") != line.npos)
+    if (controllers == ",," ? controller.empty()
+                            : !controller.empty() && controllers.contains("," + controller + ","))
       path = line.substr(rest + 1);
   }
   std::vector<std::string> out;

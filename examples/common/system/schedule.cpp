@@ -60,7 +60,7 @@ struct Field {
     if (text.empty() || text.back() == ',') return false;
     while (!text.empty()) {
       auto range = next_part(text, ',');
-      const bool stepped = range.find('/') != range.npos;
+      const bool stepped = range.contains('/');
       auto bounds = next_part(range, '/');
       int step = 1;
       if (stepped) {
@@ -71,7 +71,7 @@ struct Field {
       std::optional<int> first = lowest;
       std::optional<int> last = highest;
       if (bounds != "*") {
-        const bool single = bounds.find('-') == bounds.npos;
+        const bool single = !bounds.contains('-');
         first = value(next_part(bounds, '-'));
         last = !single ? value(bounds) : stepped ? std::optional(highest) : first;
       }

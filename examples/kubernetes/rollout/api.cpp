@@ -73,7 +73,7 @@ json::Value Api::call(const std::string& method,
   for (const auto until = impl_->clock.now() + patience;; pause()) {
     const auto response = impl_->send(request, patience);
     const int status = response ? response->status() : 0;
-    if (std::ranges::count(expected, status) > 0) return {};
+    if (std::ranges::contains(expected, status)) return {};
 
     const auto parsed = json::parse(response ? response->body() : "");
     if (parsed && response->ok()) return *parsed;

@@ -102,8 +102,7 @@ bool Pooler::adopt() try {
       throw Console::Broken("listens on another address");
   if (is_free(settings_.place.listen, settings_.place.ports.at(service_)))
     throw Console::Broken("has closed its port");
-  tracks_ =
-      console_->setting("track_extra_parameters").find(drivers_parameter) != std::string::npos;
+  tracks_ = console_->setting("track_extra_parameters").contains(drivers_parameter);
   log_line("LOG", fmt::format("{} port: adopted the running PgBouncer", name_of(service_)));
   return true;
 } catch (const Console::Broken& cause) {

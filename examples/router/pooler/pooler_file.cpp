@@ -22,7 +22,7 @@ bool is_reserved(const std::string& name) {
                                         "suspend_timeout",
                                         "syslog_ident",
                                         "user"};
-  return std::ranges::count(names, std::string_view(name)) > 0 || name.starts_with("auth_") ||
+  return std::ranges::contains(names, std::string_view(name)) || name.starts_with("auth_") ||
          name.starts_with("unix_socket_") || name.ends_with("_file") || name.ends_with("_sslmode");
 }
 
@@ -67,7 +67,7 @@ Values pooler_settings(const Settings& settings, Service service) {
 Values with_drivers_parameter(Values settings, bool tracked) {
   if (tracked) settings.emplace("track_extra_parameters", "IntervalStyle");  // PgBouncer's default
   auto& names = settings[tracked ? "track_extra_parameters" : "ignore_startup_parameters"];
-  if (names.find(drivers_parameter) == names.npos)
+  if (!names.contains(drivers_parameter))
     names += fmt::format("{}{}", names.empty() ? "" : ", ", drivers_parameter);
   return settings;
 }

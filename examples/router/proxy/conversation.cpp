@@ -28,8 +28,7 @@ std::string_view last_answers_to(char request) {
 std::string Remainder::skip(const Piece& piece) {
   within_message = !piece.last;
   // Flush and the messages of a COPY get no answer.
-  if (!piece.first || std::string_view("Hdcf").find(piece.type) != std::string_view::npos)
-    return "";
+  if (!piece.first || std::string_view("Hdcf").contains(piece.type)) return "";
   // After an error in the extended protocol, a server also skips each Query.
   const bool ends = piece.type == 'S' || (!error.empty() && gets_ready_for_query(piece.type));
   return std::exchange(error, {}) + (ends ? std::exchange(ready, {}) : "");
@@ -155,7 +154,7 @@ void Conversation::count_answer(char type) {
     if (type == 'Z') pop_request();
   } else if (type == 'E') {
     skip_to_sync();
-  } else if (last_answers_to(request).find(type) != std::string_view::npos) {
+  } else if (last_answers_to(request).contains(type)) {
     pop_request();
   }
 }
@@ -211,7 +210,7 @@ bool Conversation::must_wait(const Piece& piece) const {
   if (!piece.first || open_batch_) return false;
   if (awaited_.empty()) return status_ == 'I';
   // A running COPY needs these.
-  return std::string_view("dcfSH").find(piece.type) == std::string_view::npos;
+  return !std::string_view("dcfSH").contains(piece.type);
 }
 
 }  // namespace router::proxy

@@ -39,7 +39,7 @@ class Farewell final : public Task {
     consume(replies_.framer, stream_->in, buffer_size, [&](const Piece& piece) {
       // Flush and the messages of a COPY belong to an earlier request.
       found = replies_.remainder.is_over() && piece.first &&
-              std::string_view("Hdcf").find(piece.type) == std::string_view::npos;
+              !std::string_view("Hdcf").contains(piece.type);
       if (!found) stream_->out += replies_.remainder.skip(piece);
       return !found;
     });

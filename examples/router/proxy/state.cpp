@@ -79,7 +79,7 @@ bool SessionState::take(const Piece& piece, std::optional<std::string_view> pars
     ++request_;
     answers_ = 0;
     committing_.clear();
-  } else if (piece.first && std::string_view("NSAE").find(piece.type) == std::string_view::npos) {
+  } else if (piece.first && !std::string_view("NSAE").contains(piece.type)) {
     answers_ += piece.messages;
   }
   return false;

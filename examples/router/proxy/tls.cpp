@@ -114,8 +114,7 @@ TlsConnection Tls::with_client() const {
 TlsConnection Tls::with_server(const std::string& host) const {
   auto connection = new_connection(for_servers_.get());
   SSL_set_connect_state(connection.get());
-  const bool is_address =
-      host.find_first_not_of("0123456789.") == host.npos || host.find(':') != host.npos;
+  const bool is_address = host.find_first_not_of("0123456789.") == host.npos || host.contains(':');
   if (!is_address) SSL_set_tlsext_host_name(connection.get(), host.c_str());
   return connection;
 }

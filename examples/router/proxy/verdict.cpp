@@ -242,7 +242,7 @@ std::size_t due_answers(const Conversation& conversation,
   for_each_message(answers, [&](const Piece& piece) {
     if ((ends = ends_connection(piece))) return false;
     seen += piece.raw.size();
-    if (std::string_view("D12CT~3ntIsV").find(piece.type) == std::string_view::npos) due = seen;
+    if (!std::string_view("D12CT~3ntIsV").contains(piece.type)) due = seen;
     return true;
   });
   // Without a Sync, a Flush can still ask for the answers, unless their server has ended.

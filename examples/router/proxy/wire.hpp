@@ -115,8 +115,7 @@ void consume(
     ~Eraser() { from.erase(0, count); }
   } used{input};
   while (auto piece = framer.peek(std::string_view(input).substr(used.count), whole)) {
-    if (rows.find(piece->type) != std::string_view::npos)
-      extend_run(*piece, std::string_view(input).substr(used.count));
+    if (rows.contains(piece->type)) extend_run(*piece, std::string_view(input).substr(used.count));
     if (!use(*piece)) return;
     framer.take(*piece);
     used.count += piece->raw.size();

@@ -28,8 +28,7 @@ bool ends_with_port(std::string_view text, std::size_t colon) {
 }  // namespace
 
 std::string to_text(const Address& address) {
-  if (address.host.find(':') != std::string::npos)
-    return fmt::format("[{}]:{}", address.host, address.port);
+  if (address.host.contains(':')) return fmt::format("[{}]:{}", address.host, address.port);
   return fmt::format("{}:{}", address.host, address.port);
 }
 

@@ -19,7 +19,7 @@ namespace {
 std::string path_word(const std::string& path) {
   const auto is_plain = [](unsigned char letter) {
     return std::isalnum(letter) ||
-           std::string_view("/._-+@:,=").find(static_cast<char>(letter)) != std::string_view::npos;
+           std::string_view("/._-+@:,=").contains(static_cast<char>(letter));
   };
   return std::ranges::all_of(path, is_plain) ? path : shell_word(path);
 }

@@ -56,7 +56,7 @@ void add_group(const Group& group, std::vector<Variable>& out) {
   for (const Key& key : keys_of(group.section)) {
     const bool has_effect = key.use == Use::used || key.use == Use::ignored;
     if (!has_effect || !key.variable || !key.below.empty()) continue;
-    if (!group.only.empty() && std::ranges::count(group.only, key.name) == 0) continue;
+    if (!group.only.empty() && !std::ranges::contains(group.only, key.name)) continue;
     const auto name = fmt::format("{}{}", group.prefix, upper_case(key.name));
     const auto path = group.section.empty() ? std::string(key.name)
                                             : fmt::format("{}.{}", group.section, key.name);
@@ -73,7 +73,7 @@ std::optional<json::Value> converted(Kind kind, const std::string& text) {
   auto yaml = text;
   const auto first = text.find_first_not_of(" \n");
   const char begin = first == std::string::npos ? ' ' : text[first];
-  if (list && begin != '-' && text.find('[') == std::string::npos) yaml = "[" + text + "]";
+  if (list && begin != '-' && !text.contains('[')) yaml = "[" + text + "]";
   if (kind == Kind::object && begin != '{') yaml = "{" + text + "}";
   auto value = parse_yaml_value(yaml);
   if (!value) return {};
@@ -117,12 +117,12 @@ void apply_one(json::Value& document,
   const auto variable = lookup(environment, name);
   if (!variable) return;
   // If a service of Kubernetes is called patroni-etcd, each container gets such a variable.
-  if (kind == Kind::integer && variable->second.find("://") != std::string::npos)
+  if (kind == Kind::integer && variable->second.contains("://"))
     return report.warning(variable->first,
                           "has no effect: it is not a number but an address, which Kubernetes sets "
                           "for a service of that name");
   // The format of a log in JSON is a list of fields.
-  if (path == "log.format" && variable->second.find("%(") == std::string::npos) kind = Kind::list;
+  if (path == "log.format" && !variable->second.contains("%(")) kind = Kind::list;
   auto value = converted(kind, variable->second);
   if (!value) {
     const auto problem =
@@ -158,7 +158,7 @@ std::string without_effect(std::string_view rest) {
   for (const std::string_view section : {"postgresql", "bootstrap", "watchdog"}) {
     if (!name.starts_with(fmt::format("{}_", section))) continue;
     const auto key = std::string_view(name).substr(section.size() + 1);
-    if (std::ranges::count(keys_of(section), key, &Key::name) > 0)
+    if (std::ranges::contains(keys_of(section), key, &Key::name))
       return fmt::format(
           "has no effect: no variable sets {}.{}; write it into the file", section, key);
   }
@@ -185,7 +185,7 @@ void report_unknown(const Environment& environment,
       report.warning(name, "is not supported and has no effect");
       continue;
     }
-    if (std::ranges::find(names, rest) != names.end()) continue;
+    if (std::ranges::contains(names, rest)) continue;
     if (const auto meant = closest_name(rest, names); !meant.empty())
       report.warning(name, fmt::format("unknown variable, did you mean {}{}?", prefix, meant));
     else if (const auto longer = std::ranges::find_if(

@@ -48,7 +48,7 @@ void check_text(const std::string& text,
                                  name));
       break;
     }
-  if (std::ranges::find(plain_keys, key) == plain_keys.end()) return;
+  if (!std::ranges::contains(plain_keys, key)) return;
   if (ends("\r") && key != "name")  // read_identity() refuses such a name
     report.warning(
         path,

@@ -141,16 +141,15 @@ json::Value first_config(const json::Value& document, Reporter& report) {
     const auto path = violation.path.empty() ? "bootstrap.dcs" : "bootstrap.dcs." + violation.path;
     const auto name = violation.path.substr(violation.path.find('.') + 1);
     // A key with dots is stored, but no setting has such a name.
-    const bool dotted =
-        violation.path.find('.') != std::string::npos && config.find(violation.path) != nullptr;
+    const bool dotted = violation.path.contains('.') && config.find(violation.path) != nullptr;
     // With the port in `host`, the cluster still follows an external server, which can't be reached.
     // This is no danger, and an existing cluster does not use these settings.
     const bool port_in_host = violation.path == "standby_cluster.host" && parsed &&
                               parsed->standby_cluster &&
-                              parsed->standby_cluster->host.find(':') != std::string::npos;
+                              parsed->standby_cluster->host.contains(':');
     if (port_in_host || violation.only_ignored)
       report.warning(path, std::move(violation.message));
-    else if (violation.path.find("slots.") != std::string::npos && !codec::is_slot_name(name))
+    else if (violation.path.contains("slots.") && !codec::is_slot_name(name))
       report.warning(path, fmt::format("{}; no such slot is made", violation.message));
     else if (dotted || !protects_data(violation.path))
       report.warning(path, fmt::format("has no effect: {}", violation.message));

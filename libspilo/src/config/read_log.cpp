@@ -76,7 +76,7 @@ void read_format(const Section& section, LogOptions& out, Reporter& report) {
                                       described(*format)));
   std::vector<std::string> unknown;
   for (const auto& [name, as] : fields)
-    if (std::ranges::find(attributes, name) == attributes.end()) unknown.push_back(name);
+    if (!std::ranges::contains(attributes, name)) unknown.push_back(name);
   if (!unknown.empty())
     report.warning(section.path_of("format"),
                    fmt::format("has unknown fields, which stay empty: {}; the known fields are {}",

@@ -70,7 +70,7 @@ void read_router_settings(const json::Value& document, pg::PgOptions& out, Repor
     if (!section.present()) continue;
     *account = read_account(section);
     if (account->username.empty()) account->username = fmt::format("spilo_{}", name);
-    if (std::ranges::count(others, account->username, &pg::Credentials::username) > 0)
+    if (std::ranges::contains(others, account->username, &pg::Credentials::username))
       report.error(section.path_of("username"),
                    "is the name of another account; give the routers a role of their own");
     others.push_back(account);
@@ -95,7 +95,7 @@ void drop_options(CommandOptions& options,
                   const std::string& path,
                   Reporter& report) {
   std::erase_if(options, [&](const auto& option) {
-    if (std::ranges::find(dropped, option.first) == dropped.end()) return false;
+    if (!std::ranges::contains(dropped, option.first)) return false;
     report.warning(path,
                    fmt::format("the option {} is not used, because libspilo sets it; remove it",
                                option.first));

@@ -57,7 +57,7 @@ void read_section(const json::Value& document, StoreOptions& out, Reporter& repo
     for (std::size_t i = 1; i < found.size(); ++i)
       report.warning(found[i],
                      fmt::format("has no effect beside {}; remove one of them", found.front()));
-    if (std::ranges::count(foreign_stores, found.front()) > 0) {
+    if (std::ranges::contains(foreign_stores, found.front())) {
       report.error(found.front(),
                    "is not supported, but takes precedence over the other stores; remove it");
       return;
@@ -109,7 +109,7 @@ void read_own_store(const json::Value& document,
                    fmt::format("a second store beside {}: the nodes must agree on one; remove {}",
                                out.own_section,
                                name));
-    } else if (std::ranges::find(own_stores, name) != own_stores.end()) {
+    } else if (std::ranges::contains(own_stores, name)) {
       out.own_section = name;
       out.own_settings = *section;
     }
@@ -126,7 +126,7 @@ StoreOptions read_cluster_name(const json::Value& document, bool scope_required,
     out.name_space = trimmed_slashes(top.text("namespace"));
   if (out.scope.empty() && scope_required)
     report.error("scope", "is not set; it names the cluster, the same on all of its nodes");
-  if (out.scope.str().find('/') != std::string::npos)
+  if (out.scope.str().contains('/'))
     report.error("scope", fmt::format("must not contain a slash, but is \"{}\"", out.scope.str()));
   return out;
 }

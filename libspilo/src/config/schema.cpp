@@ -106,7 +106,7 @@ class Walker {
       const auto key = std::ranges::find(known, name, &Key::name);
       if (key != known.end())
         member(*key, path, item);
-      else if (name.starts_with("x-") || std::ranges::find(own, name) != own.end())
+      else if (name.starts_with("x-") || std::ranges::contains(own, name))
         continue;
       else if (has_secret && item.is_null())  // as in {password:a} or {password: a,b}
         report_.warning(prefix.substr(0, prefix.size() - 1),
@@ -173,7 +173,7 @@ class Walker {
                                   std::span<const Key> known) {
     const Key* section = nullptr;
     for (const auto& key : known) {
-      if (key.use != Use::used || std::ranges::count(key.below, name, &Key::name) == 0) continue;
+      if (key.use != Use::used || !std::ranges::contains(key.below, name, &Key::name)) continue;
       if (section != nullptr) return {};
       section = &key;
     }
@@ -265,7 +265,7 @@ void check_parameters(const json::Value& document, Reporter& report) {
       report.warning(path, fmt::format("has no effect; {}", parameter_name_advice));
     else if (name == "listen_addresses" || name == "port")
       report.warning(path, "has no effect; set postgresql.listen");
-    else if (is_dynamic_config_key(name) || std::ranges::count(postgresql_keys, name) > 0)
+    else if (is_dynamic_config_key(name) || std::ranges::contains(postgresql_keys, name))
       report.warning(path, right_place(name, Document::node));
     else if (const auto* own = node_parameter(name); own != nullptr && !own->counts_in_file)
       report.warning(path, fmt::format("has no effect; {}", own->instead));

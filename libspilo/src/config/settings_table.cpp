@@ -393,7 +393,7 @@ std::vector<Key> top_level() {
   out.insert(out.end(), std::begin(other_keys), std::end(other_keys));
 
   for (const auto& setting : cluster_settings)
-    if (std::ranges::count(out, setting.name, &Key::name) == 0)
+    if (!std::ranges::contains(out, setting.name, &Key::name))
       out.push_back({setting.name, Kind::any, "", "", Use::cluster_wide});
   return out;
 }

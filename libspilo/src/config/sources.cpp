@@ -185,7 +185,7 @@ class SecretFiles {
 }  // namespace
 
 bool is_secret(std::string_view key) noexcept {
-  return std::ranges::find(secret_keys, key) != secret_keys.end();
+  return std::ranges::contains(secret_keys, key);
 }
 
 const std::string* find_variable(const Environment& environment, std::string_view name) {

@@ -35,7 +35,7 @@ Result<std::vector<Path>> plugin_folders() {
     out.emplace_back(chosen);
   }
   const auto add = [&](const Path& folder) {
-    if (std::ranges::count(out, folder) == 0) out.push_back(folder);
+    if (!std::ranges::contains(out, folder)) out.push_back(folder);
   };
   add(SPILO_OWN_INSTALLED "/stores");
 

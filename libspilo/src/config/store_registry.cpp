@@ -38,7 +38,7 @@ std::atomic<const StoreList*>& newest_store_list() {
 }
 
 bool has_section(const StoreSettings& store, std::string_view name) {
-  return std::ranges::count(store.sections, name) > 0;
+  return std::ranges::contains(store.sections, name);
 }
 
 }  // namespace
@@ -68,7 +68,7 @@ Result<void> check_store_name(std::string_view name) {
       name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789_") != name.npos)
     return Error(errc::invalid_argument,
                  "the name of a store has 1 to 64 of the characters a-z, 0-9 and _; it is no path");
-  if (std::ranges::count(keys_of(""), name, &Key::name) > 0)
+  if (std::ranges::contains(keys_of(""), name, &Key::name))
     return Error(errc::conflict,
                  fmt::format("libspilo uses the name {} itself; give the store another one", name));
   return {};

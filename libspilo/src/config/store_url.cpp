@@ -36,7 +36,7 @@ std::vector<std::string> url_schemes() {
 Result<void> read_url_login(std::string_view login, const StoreSettings& store, StoreOptions& out) {
   if (store.set_login == nullptr) return Error(errc::invalid_argument, "this store takes no login");
   const auto user = login.substr(0, login.find(':'));
-  if (login.find('@') != login.npos || user.find(',') != user.npos)
+  if (login.contains('@') || user.contains(','))
     return Error(errc::invalid_argument,
                  "give the login once, before the first host, and write an @ in it as %40");
   const auto password = login.substr(std::min(user.size() + 1, login.size()));
@@ -128,7 +128,7 @@ Result<StoreOptions> parse_store_url(std::string_view url) {
   std::string shown(url);
   if (const auto at = rest.rfind('@'); at != rest.npos)
     shown.replace(url.size() - rest.size(), at, "***");
-  if (shown.find('?') != shown.npos) shown.replace(shown.find('?'), shown.npos, "?***");
+  if (shown.contains('?')) shown.replace(shown.find('?'), shown.npos, "?***");
   return Error(errc::invalid_argument,
                fmt::format("the store's address {}: {}", shown, read.error().detail()));
 }

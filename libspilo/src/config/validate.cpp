@@ -67,7 +67,7 @@ class Machine {
   std::optional<std::string> find_program(const std::string& name) const {
     const auto renamed = config_.node->postgresql.bin_name.find(name);
     const auto& file = renamed == config_.node->postgresql.bin_name.end() ? name : renamed->second;
-    if (file.find('/') != std::string::npos || !config_.node->postgresql.bin_dir.empty()) {
+    if (file.contains('/') || !config_.node->postgresql.bin_dir.empty()) {
       const auto path = (fs::path(config_.node->postgresql.bin_dir) / file).string();
       return ::access(path.c_str(), X_OK) == 0 ? std::optional(path) : std::nullopt;
     }

@@ -44,7 +44,7 @@ bool fits_plain(std::string_view text) {
   constexpr std::string_view never_first = "#,[]{}&*!|>'\"%@`";
   if (text.empty() || text.front() == ' ' || text.back() == ' ') return false;
   if (text.starts_with("---") || text.starts_with("...")) return false;
-  if (never_first.find(text.front()) != std::string_view::npos) return false;
+  if (never_first.contains(text.front())) return false;
   const bool lone_indicator = text.size() == 1 || text[1] == ' ';
   if ((text.front() == '-' || text.front() == '?' || text.front() == ':') && lone_indicator)
     return false;
@@ -96,7 +96,7 @@ std::string number_scalar(double number) {
   if (std::isnan(number)) return ".nan";
   if (std::isinf(number)) return number > 0 ? ".inf" : "-.inf";
   auto digits = fmt::format("{}", number);
-  if (const auto e = digits.find('e'); digits.find('.') == std::string::npos) {
+  if (const auto e = digits.find('e'); !digits.contains('.')) {
     // A float without a decimal point would be read as text or as an integer.
     digits.insert(e == std::string::npos ? digits.size() : e, ".0");
   }

@@ -214,7 +214,7 @@ std::string as_utf8(std::string_view text) {
       return out;
     }
   }
-  if (out.find('\n') == out.npos) std::ranges::replace(out, '\r', '\n');
+  if (!out.contains('\n')) std::ranges::replace(out, '\r', '\n');
   return out;
 }
 
@@ -234,7 +234,7 @@ Result<YamlDocument> parse_yaml(std::string_view given) {
     YamlDocument out;
     if (documents == 0) return out;
     const auto odd = text.find("\xC2\xA0");
-    if (documents > 1 && odd != text.npos && text.find("\n---") == text.npos)
+    if (documents > 1 && odd != text.npos && !text.contains("\n---"))
       return Error(
           errc::invalid_argument,
           fmt::format(

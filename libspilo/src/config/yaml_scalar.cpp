@@ -25,8 +25,8 @@ std::optional<bool> as_boolean(std::string_view text) {
       "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"};
   static constexpr std::array<std::string_view, 9> lies = {
       "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"};
-  if (std::ranges::find(truths, text) != truths.end()) return true;
-  if (std::ranges::find(lies, text) != lies.end()) return false;
+  if (std::ranges::contains(truths, text)) return true;
+  if (std::ranges::contains(lies, text)) return false;
   return {};
 }
 
@@ -81,7 +81,7 @@ std::optional<json::Value> as_integer(std::string_view text) {
   } else if (text.size() > 1 && text.front() == '0') {
     if (!consists_of(text, "01234567_")) return {};
     value = in_base(text, 8, negative);
-  } else if (text.find(':') != std::string_view::npos) {
+  } else if (text.contains(':')) {
     value = sexagesimal(text, negative);
     if (!value) return {};
   } else {
@@ -144,7 +144,7 @@ bool is_ambiguous_plain(std::string_view text) {
   static constexpr std::array<std::string_view, 9> special = {
       "<<", "=", ".inf", ".Inf", ".INF", "-.inf", "+.inf", ".nan", ".NaN"};
   return !resolve_plain(text).is_string() || as_integer(text).has_value() ||
-         looks_like_date(text) || std::ranges::find(special, text) != special.end();
+         looks_like_date(text) || std::ranges::contains(special, text);
 }
 
 }  // namespace spilo::config

@@ -21,8 +21,7 @@ using namespace std::chrono_literals;
 namespace {
 
 Expected<config::StoreOptions> store_options(const std::string& store) {
-  if (store.find("://") != std::string::npos)
-    return front::expected_of(config::parse_store_url(store));
+  if (store.contains("://")) return front::expected_of(config::parse_store_url(store));
 #ifdef SPILO_ELECTION_ONLY
   return Failure{Code::unsupported,
                  "the store must be a URL such as etcd3://10.0.0.1:2379; to read a file, which "
@@ -30,7 +29,7 @@ Expected<config::StoreOptions> store_options(const std::string& store) {
 #else
   const auto readable = config::check_config_file(store);
   // "10.0.0.1:2379" is probably a URL that lacks its scheme.
-  if (!readable && (store.empty() || store.find(':') != std::string::npos))
+  if (!readable && (store.empty() || store.contains(':')))
     return Failure{Code::not_found,
                    fmt::format("the store \"{}\" is neither a file nor a URL such as "
                                "sqlite:///var/lib/app.db or etcd3://10.0.0.1:2379",
@@ -176,7 +175,7 @@ Expected<LeaderElection> LeaderElection::open(const std::string& store,
                                               const std::string& election,
                                               const std::string& self,
                                               std::chrono::milliseconds ttl) try {
-  if (election.empty() || election.find('/') != std::string::npos)
+  if (election.empty() || election.contains('/'))
     return Failure{Code::invalid_argument, "the election needs a name without a slash"};
   if (self.empty()) return Failure{Code::invalid_argument, "the participant needs a name"};
   auto where = store_options(store);

@@ -17,7 +17,7 @@ namespace spilo {
 std::vector<std::string> guard::places_of_program() {
   std::vector<std::string> places;
   const auto add = [&](const std::string& place) {
-    if (std::ranges::count(places, place) == 0) places.push_back(place);
+    if (!std::ranges::contains(places, place)) places.push_back(place);
   };
   if (const char* named = std::getenv("SPILO_GUARD_PATH"); named != nullptr && named[0] != '\0')
     add(named);

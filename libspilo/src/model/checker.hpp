@@ -110,7 +110,7 @@ class Checker {
     const auto* members = section.as_object();
     if (members == nullptr) return;
     for (const auto& [key, value] : *members) {
-      const bool is_known = std::ranges::find(known, key) != known.end();
+      const bool is_known = std::ranges::contains(known, key);
       if (is_known || is_replica_method(section, key)) continue;
       const bool is_unused =
           !value.is_null() && !key.starts_with("x-") && !may_describe_method(section, value);
@@ -124,7 +124,7 @@ class Checker {
       }
 
       const std::string section_name = key.substr(0, key.find('.'));
-      if (section_name != key && std::ranges::find(known, section_name) != known.end()) {
+      if (section_name != key && std::ranges::contains(known, section_name)) {
         say(fmt::format("{}{}", prefix, key),
             fmt::format("a key with dots does not name a setting inside a section: write "
                         "{{\"{}\": {{…}}}}, or use `spiloctl edit-config -s {}{}=VALUE`",
@@ -147,7 +147,7 @@ class Checker {
   // True if `key` is the name of a method in create_replica_methods. The settings of such a method
   // are in a section with its name, so this key is not a mistake.
   static bool is_replica_method(const json::Value& section, std::string_view key) {
-    return std::ranges::count(parse_replica_methods(section), key, &DirectoryMethod::name) > 0;
+    return std::ranges::contains(parse_replica_methods(section), key, &DirectoryMethod::name);
   }
 
   // Any mapping directly below `postgresql` can belong to a method that a node's file lists.

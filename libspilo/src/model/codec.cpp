@@ -515,7 +515,7 @@ std::optional<HostPort> parse_conn_url(std::string_view url) {
 }
 
 std::string to_text(const HostPort& at) {
-  const bool brackets = at.host.find(':') != std::string::npos && !at.host.starts_with('[');
+  const bool brackets = at.host.contains(':') && !at.host.starts_with('[');
   return brackets ? fmt::format("[{}]:{}", at.host, at.port)
                   : fmt::format("{}:{}", at.host, at.port);
 }

@@ -21,7 +21,7 @@ inline const char* section_of_slots(const json::Value& document) {
 }
 
 inline bool has_slot(const std::vector<LogicalSlot>& slots, std::string_view name) {
-  return std::ranges::find(slots, name, &LogicalSlot::name) != slots.end();
+  return std::ranges::contains(slots, name, &LogicalSlot::name);
 }
 
 // An empty field of `matcher` matches any value.

@@ -83,7 +83,7 @@ DirectoryMethod parse_directory_method(const json::Value& section, const std::st
     if (out.recovery_conf.is_null() && is_set(*recovery)) out.recovery_conf = *recovery;
   }
   for (const auto& [key, value] : *about.as_object())
-    if (std::ranges::find(ours, key) == ours.end() && !value.is_null())
+    if (!std::ranges::contains(ours, key) && !value.is_null())
       out.arguments.emplace_back(key, value.scalar_text());
   return out;
 }

@@ -15,7 +15,7 @@ namespace {
 using SettingNames = std::initializer_list<std::string_view>;
 
 bool is_among(std::string_view name, SettingNames names) {
-  return std::ranges::find(names, name) != names.end();
+  return std::ranges::contains(names, name);
 }
 
 bool has_prefix_among(std::string_view name, SettingNames prefixes) {
@@ -47,7 +47,7 @@ void filter_parameter(std::string_view written, json::Value& value) {
   const bool is_number = parse_switch(value) || parse_integer(value) || parse_bytes(value) ||
                          parse_duration(value) || value == json::Value("(default)");
   const bool harmless =
-      (is_number && name.find('.') == name.npos) ||
+      (is_number && !name.contains('.')) ||
       has_prefix_among(name, {"auto_explain.", "pg_stat_statements.", "lc_", "log_", "track_"}) ||
       name.ends_with("_preload_libraries") ||
       is_among(name,

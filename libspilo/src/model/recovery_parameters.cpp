@@ -31,14 +31,14 @@ std::string_view meant_recovery_parameter(std::string_view name) {
   // pause_at_recovery_target is an old parameter, and names no target.
   if (is_recovery_parameter(name) || name == "pause_at_recovery_target") return {};
   const auto closest = closest_name(name, recovery_parameters);
-  const bool like_target = closest.empty() && name.find("target") != name.npos;
+  const bool like_target = closest.empty() && name.contains("target");
   return like_target ? "recovery_target_name or recovery_target_time" : closest;
 }
 
 }  // namespace
 
 bool is_recovery_parameter(std::string_view name) noexcept {
-  return std::ranges::find(recovery_parameters, name) != recovery_parameters.end();
+  return std::ranges::contains(recovery_parameters, name);
 }
 
 std::vector<RecoveryMistake> recovery_mistakes(const DirectoryMethod& method) {

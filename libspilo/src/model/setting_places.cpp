@@ -106,7 +106,7 @@ constexpr std::string_view parameters[] = {"archive_cleanup_command",
                                            "work_mem"};
 
 bool contains(std::span<const std::string_view> names, std::string_view name) {
-  return std::ranges::find(names, name) != names.end();
+  return std::ranges::contains(names, name);
 }
 
 // Returns the place where a setting belongs, as a text for an error message. `document`: where the

@@ -50,7 +50,7 @@ std::string lower_case(std::string_view text) {
 
 std::string_view closest_name(std::string_view name,
                               std::span<const std::string_view> known) noexcept {
-  if (name.size() > longest_name || std::ranges::find(known, name) != known.end()) return {};
+  if (name.size() > longest_name || std::ranges::contains(known, name)) return {};
   std::string_view best;
   std::size_t best_distance = std::min<std::size_t>(2, std::max<std::size_t>(1, name.size() / 3));
   ++best_distance;
@@ -67,7 +67,7 @@ std::string_view closest_name(std::string_view name,
 
 std::string invisible_in_key(std::string_view key) {
   for (const auto& [letter, name] : invisible_characters)
-    if (key.find(letter) != key.npos)
+    if (key.contains(letter))
       return fmt::format("has no effect: its name has an invisible character ({}); delete it",
                          name);
   return {};

@@ -112,7 +112,7 @@ std::string_view meaning_of(Phase phase) noexcept {
 }
 
 void Report::warn(std::string note) {
-  if (std::ranges::count(notes, note) == 0)
+  if (!std::ranges::contains(notes, note))
     notes.insert(notes.begin() + static_cast<std::ptrdiff_t>(grave++), std::move(note));
 }
 
@@ -130,7 +130,7 @@ void fit_report(Record& record, const NodeName& member) {
 }
 
 bool Record::replaced(const SystemId& data) const noexcept {
-  return std::ranges::count(former, data) > 0;
+  return std::ranges::contains(former, data);
 }
 
 bool Record::keeps(const NodeName& member) const {

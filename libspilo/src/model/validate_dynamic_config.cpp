@@ -301,7 +301,7 @@ void check_parameters(Checker& check, const json::Value& parameters) {
                  fmt::format("{}{}; {} is used", least, described(value), shared->fallback));
   }
   for (const auto& [name, value] : *parameters.as_object())
-    if (is_dynamic_config_key(name) || std::ranges::count(postgresql_keys, name) > 0)
+    if (is_dynamic_config_key(name) || std::ranges::contains(postgresql_keys, name))
       check.ignore(fmt::format("postgresql.parameters.{}", name),
                    right_place(name, Document::cluster));
     else if (value.is_object() || value.is_array())
@@ -375,7 +375,7 @@ int levels_of(const json::Value& value) {
 // A client may send back what GET /config has shown it without a login.
 void check_hidden(Checker& check, const std::string& path, const json::Value& value) {
   const auto is_hidden = [](const json::Value& one) {
-    return one.is_string() && one.as_string()->find(hidden_value) != std::string::npos;
+    return one.is_string() && one.as_string()->contains(hidden_value);
   };
   const auto& items = json::items_of(&value);
   if (is_hidden(value) || std::ranges::any_of(items, is_hidden))
@@ -481,7 +481,7 @@ std::vector<Violation> adjustments_of_change(const json::Value& before, const js
   };
   const bool times = changed("ttl") || changed("loop_wait") || changed("retry_timeout");
   std::erase_if(out, [&](const Violation& one) {
-    return std::ranges::count(known, one) > 0 && !(times && one.path == "ttl");
+    return std::ranges::contains(known, one) && !(times && one.path == "ttl");
   });
   return out;
 }
@@ -497,7 +497,7 @@ std::vector<Violation> violations_of_change(const json::Value& before, const jso
   std::erase_if(out, [&](const Violation& violation) {
     const bool of_times = violation.path == "ttl" || violation.path == "loop_wait" ||
                           violation.path == "retry_timeout";
-    return (readable || !of_times) && std::ranges::find(known, violation) != known.end();
+    return (readable || !of_times) && std::ranges::contains(known, violation);
   });
   return out;
 }

@@ -51,7 +51,7 @@ void check_matcher(Checker& check, const std::string& path, const json::Value& m
   for (const auto& [key, value] : *members) {
     const auto path_of_key = fmt::format("{}.{}", path, key);
     const auto* text = value.as_string();
-    if (std::ranges::find(matcher_keys, key) == matcher_keys.end())
+    if (!std::ranges::contains(matcher_keys, key))
       check.say(path_of_key, "unknown key: a matcher has name, type, database or plugin");
     else if (key == "type")
       check_slot_type(check, path_of_key, value);

@@ -36,7 +36,7 @@ class Scanner {
       rest_.remove_prefix(1);
   }
   bool one_of(std::string_view letters) {
-    if (rest_.empty() || letters.find(rest_.front()) == std::string_view::npos) return false;
+    if (rest_.empty() || !letters.contains(rest_.front())) return false;
     rest_.remove_prefix(1);
     return true;
   }

@@ -35,7 +35,7 @@ bool has_line_end(std::string_view text) {
 }
 
 Result<std::string> to_wire(const Url& endpoint, const HttpRequest& request) {
-  if (request.target().empty() || request.target().find(' ') != std::string::npos ||
+  if (request.target().empty() || request.target().contains(' ') ||
       has_line_end(request.target()) || has_line_end(request.method()))
     return Error(errc::invalid_argument,
                  fmt::format("{}: a request target with blanks or line ends", endpoint.origin()));

@@ -20,9 +20,8 @@ bool is_host(std::string_view text) noexcept {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
            c == '.' || c == '_' || c == ':' || c == '%';
   };
-  const bool address = text.find(':') != std::string_view::npos;
-  return !text.empty() && std::ranges::all_of(text, allowed) &&
-         (address || text.find('%') == std::string_view::npos);
+  const bool address = text.contains(':');
+  return !text.empty() && std::ranges::all_of(text, allowed) && (address || !text.contains('%'));
 }
 
 }  // namespace
@@ -52,7 +51,7 @@ Result<Url> Url::parse(std::string_view text) {
   // written as %3a, is invalid.
   const auto encoded = view.encoded_host();
   const bool is_address = *encoded.begin() == '[';
-  if (!is_host(url.host_) || (!is_address && url.host_.find(':') != std::string::npos))
+  if (!is_host(url.host_) || (!is_address && url.host_.contains(':')))
     return Error(errc::invalid_argument,
                  "the host of a URL must be of letters, digits, '-', '.' and '_', or an address");
   url.port_ = url.tls_ ? 443 : 80;
@@ -75,7 +74,7 @@ Result<Url> Url::parse(std::string_view text) {
 }
 
 std::string Url::authority() const {
-  if (host_.find(':') == std::string::npos) return fmt::format("{}:{}", host_, port_);
+  if (!host_.contains(':')) return fmt::format("{}:{}", host_, port_);
   return fmt::format("[{}]:{}", host_, port_);
 }
 std::string Url::origin() const {

@@ -114,7 +114,7 @@ std::string plain_line(const Record& record) {
     rest.remove_prefix(end + 1);
     const bool left = rest.starts_with('-');
     std::size_t width = 0;
-    while (!rest.empty() && std::string_view("-+ 0123456789.").find(rest.front()) != rest.npos) {
+    while (!rest.empty() && std::string_view("-+ 0123456789.").contains(rest.front())) {
       if (rest.front() >= '0' && rest.front() <= '9')
         width =
             std::min<std::size_t>(width * 10 + static_cast<std::size_t>(rest.front() - '0'), 200);

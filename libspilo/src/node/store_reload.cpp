@@ -17,7 +17,7 @@ namespace {
 // Returns `now` with those settings of `next` that leave the keys and the session where they are.
 config::StoreOptions reloaded_options(config::StoreOptions now, const config::StoreOptions& next) {
   const auto* kind = config::store_of(now);
-  if (kind == nullptr || std::ranges::count(kind->sections, next.own_section) == 0) return now;
+  if (kind == nullptr || !std::ranges::contains(kind->sections, next.own_section)) return now;
 
   for (const auto key : kind->reloadable) {
     if (const auto* value = next.own_settings.find(key))

@@ -76,13 +76,13 @@ MountedFileSystem file_system_of(const std::string& path) {
 bool is_shared_between_machines(const MountedFileSystem& mounted) noexcept {
   const std::string_view type = mounted.type;
   const auto contains = [](std::span<const std::string_view> list, std::string_view name) {
-    return std::ranges::find(list, name) != list.end();
+    return std::ranges::contains(list, name);
   };
   if (contains(shared_types, type)) return true;
   if (!type.starts_with("fuse") || type == "fuseblk") return false;
   // A FUSE file system with a source such as "user@host:/path" or "https://host/path" is remote.
   return contains(shared_by_fuse, type.substr(std::min(type.size(), type.find('.') + 1))) ||
-         (!mounted.source.starts_with('/') && mounted.source.find(":/") != std::string::npos);
+         (!mounted.source.starts_with('/') && mounted.source.contains(":/"));
 }
 
 bool is_mounted_file(const std::string& path) noexcept {

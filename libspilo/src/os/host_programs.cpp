@@ -21,7 +21,7 @@ std::string find_executable(const std::string& name, std::string_view search_pat
     return ::stat(file.c_str(), &info) == 0 && S_ISREG(info.st_mode) &&
            ::access(file.c_str(), X_OK) == 0;
   };
-  if (name.find('/') != name.npos) return runs(name) ? name : "";
+  if (name.contains('/')) return runs(name) ? name : "";
   if (search_path.empty()) search_path = "/usr/local/bin:/usr/bin:/bin";
   for (std::size_t begin = 0; begin <= search_path.size();) {
     const auto directory = search_path.substr(begin, search_path.find(':', begin) - begin);
@@ -58,9 +58,9 @@ std::string script_problem(const std::string& file, bool by_shell) {
   for (const char* mark : {"\xEF\xBB\xBF", "\xFF\xFE", "\xFE\xFF"})
     if (begin.starts_with(mark))
       return file + " begins with a byte order mark. Save it as UTF-8 without that mark";
-  if (begin.empty() || begin.find('\0') != begin.npos) return {};  // not a script
+  if (begin.empty() || begin.contains('\0')) return {};  // not a script
   const auto line = begin.substr(0, begin.find('\n'));
-  if (line.find('\r') != line.npos)
+  if (line.contains('\r'))
     return file + " has Windows line ends (CRLF). Convert them, for example with dos2unix";
   if (!line.starts_with("#!"))
     return by_shell ? "" : file + " names no interpreter. Begin it with a line like #!/bin/sh";

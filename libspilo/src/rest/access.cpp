@@ -44,7 +44,7 @@ std::optional<ip::address> parse_address(std::string_view text) noexcept {
 
 // True if an entry of an allowlist is a host name, not an address or a network.
 bool is_name(const std::string& entry) {
-  return !entry.empty() && !parse_address(entry) && entry.find('/') == std::string::npos;
+  return !entry.empty() && !parse_address(entry) && !entry.contains('/');
 }
 
 asio::awaitable<std::vector<std::string>> ask_system(std::string host) {

@@ -11,7 +11,7 @@ namespace {
 constexpr std::int64_t unlimited = std::numeric_limits<std::int64_t>::max();
 
 bool contains(std::string_view text, std::string_view part) noexcept {
-  return text.find(part) != std::string_view::npos;
+  return text.contains(part);
 }
 
 // Returns the highest lag that the request allows. As in Patroni, a value that can't be read means

@@ -49,8 +49,8 @@ std::string reason_to_keep(const PublicStatus& status, const NodeName& name) {
   if (view.failover.requested() && view.failover.candidate == name)
     return "a switchover to it is requested. Run `spiloctl flush CLUSTER switchover`";
   if (view.config->pause) return "a paused cluster drops no slot. Run `spiloctl resume`";
-  if (std::ranges::count(view.config->permanent_slots, slot) > 0 ||
-      std::ranges::count(view.config->ignored_slots, slot) > 0)
+  if (std::ranges::contains(view.config->permanent_slots, slot) ||
+      std::ranges::contains(view.config->ignored_slots, slot))
     return fmt::format(
         "the configuration keeps its slot {}. Remove that entry with `spiloctl edit-config`", slot);
   return {};
@@ -61,7 +61,7 @@ bool is_remembered(const PublicStatus& status, const NodeName& name) {
   if (config == nullptr || !server_answers(status)) return true;
   const auto slot = codec::slot_name(name);
   return stale_key_of(*status.cluster, name) != nullptr ||
-         std::ranges::count(status.cluster->status.retain_slots, slot) > 0;
+         std::ranges::contains(status.cluster->status.retain_slots, slot);
 }
 
 }  // namespace

@@ -230,13 +230,13 @@ Async<void> ClusterStore::erase_all(TimePoint deadline) {
   // could lead. So erase these keys together. All keys in one transaction might be too many.
   dcs::Transaction own;
   for (const auto& entry : snapshot->all())
-    if (entry.key.find('/') == entry.key.npos) own.erase(entry.key);
+    if (!entry.key.contains('/')) own.erase(entry.key);
   if (!own.changes().empty()) {
     const auto erased = co_await store_.commit(std::move(own), deadline);
     if (!erased) co_return erased.error().in("erasing the keys of the cluster");
   }
   for (const auto& entry : snapshot->all()) {
-    if (entry.key.find('/') == entry.key.npos) continue;
+    if (!entry.key.contains('/')) continue;
     dcs::Transaction transaction;
     transaction.erase(entry.key);
     const auto committed = co_await store_.commit(std::move(transaction), deadline);

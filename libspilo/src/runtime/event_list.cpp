@@ -118,7 +118,7 @@ std::vector<Entry> changes_between(Settings before, Settings after, Entry author
   for (const auto& name : names)
     if (value_in(before, name) != value_in(after, name)) changed.push_back(name);
   std::stable_partition(
-      changed.begin(), changed.end(), [](auto& name) { return name.find('.') == name.npos; });
+      changed.begin(), changed.end(), [](auto& name) { return !name.contains('.'); });
   if (changed.size() > entries_of_one_write_max) {
     const auto rest = changed.size() - entries_of_one_write_max + 1;
     changed.resize(entries_of_one_write_max);
@@ -256,7 +256,7 @@ void List::catch_up(const json::Value& config, const std::string& leader, WallTi
 
 void List::add(Entry entry) {
   entry = tidy(std::move(entry));
-  if (std::ranges::find(entries_, entry) != entries_.end()) return;
+  if (std::ranges::contains(entries_, entry)) return;
   const auto known = std::find_if(entries_.rbegin(), entries_.rend(), [&](const Entry& one) {
     if (entry.kind == "leader") return one.reason.empty() && is_same_change(one, entry);
     return one.id == entry.id && one.what == entry.what;
@@ -276,7 +276,7 @@ void List::add(Entry entry) {
 
 void List::claim(const ConfigWrite& write, const Entry& author) {
   for (auto& entry : changes_between(settings_in(write.before), settings_in(write.after), author)) {
-    if (std::ranges::find(entries_, entry) != entries_.end()) continue;
+    if (std::ranges::contains(entries_, entry)) continue;
     const auto known = std::find_if(entries_.rbegin(), entries_.rend(), [&](const Entry& one) {
       return one.user.empty() && one.address.empty() && is_same_change(one, entry);
     });

@@ -32,7 +32,7 @@ boost::asio::awaitable<std::optional<bool>> has_bound_key(dcs::Store& store,
   co_await boost::asio::this_coro::throw_if_cancelled(false);
   const auto snapshot = co_await store.read(dcs::Freshness::linearizable, deadline);
   if (snapshot.has_error()) co_return std::nullopt;
-  co_return std::ranges::count(snapshot->all(), session, &dcs::Entry::owner) > 0;
+  co_return std::ranges::contains(snapshot->all(), session, &dcs::Entry::owner);
 }
 
 }  // namespace

@@ -205,8 +205,7 @@ Async<Record> begin(ClusterStore& store,
     next.former = std::move(record.former);
     // A leader that was lost with the new version's data may return after this run.
     const auto& steps = record.steps;
-    if (record.phase() == Phase::undone &&
-        std::ranges::count(steps, Phase::start, &Step::phase) > 0)
+    if (record.phase() == Phase::undone && std::ranges::contains(steps, Phase::start, &Step::phase))
       next.former.push_back(record.new_id);
     enter(next, Phase::check);
     record = std::move(next);

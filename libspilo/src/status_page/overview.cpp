@@ -72,7 +72,7 @@ Stream stream_of(const Report& member, const std::vector<Report>& members, const
   }
   const auto* tags = member.status.find("tags");
   const auto configured = tags != nullptr ? parse_tags(*tags).replicatefrom : NodeName();
-  const bool exists = std::ranges::count(members, configured, &Report::name) > 0;
+  const bool exists = std::ranges::contains(members, configured, &Report::name);
   return {exists && configured != member.name ? configured : leader, streams ? "async" : "none"};
 }
 
@@ -102,7 +102,7 @@ std::string shown_address(const ClusterView& view, const Report& member) {
   const auto address = key != nullptr ? codec::parse_conn_url(key->conn_url) : std::nullopt;
   if (!address) return {};
 
-  const bool ipv6 = address->host.find(':') != std::string::npos;
+  const bool ipv6 = address->host.contains(':');
   return fmt::format("{}:{}", ipv6 ? "[" + address->host + "]" : address->host, address->port);
 }
 

@@ -184,7 +184,7 @@ void add_problems(std::vector<Notice>& out, const ClusterView& view, const Repor
   const auto& name = member.name.str();
   const auto add = [&](Level level, const std::string& problem) {
     const auto repeats = [&](const Notice& notice) {
-      return notice.text.starts_with(name + ": ") && notice.text.find(problem) != std::string::npos;
+      return notice.text.starts_with(name + ": ") && notice.text.contains(problem);
     };
     if (!problem.empty() && std::ranges::none_of(out, repeats))
       out.push_back({level, fmt::format("{}: {}", name, problem)});

@@ -204,8 +204,7 @@ void RepositoryWatch::look_for_lost_wal(const ServerState& state) {
           fmt::format("archive/{}/{}/{}", stanza, catalog_.archive, name.substr(0, 16));
       const auto listed =
           run(pgbackrest(conf(), {"--filter=^" + name, "repo-ls", directory}), 1min);
-      if (missing.empty() && listed.ok() && listed.output.find(name) == std::string::npos)
-        missing = name;
+      if (missing.empty() && listed.ok() && !listed.output.contains(name)) missing = name;
     }
   }
 

@@ -19,7 +19,7 @@ constexpr std::chrono::minutes login_patience(5);  // after that, a refused logi
 
 Problem ServerProblems::refused_login(const spilo::Result<ServerState>& state) {
   const auto status = read_text(plan_.server.data_dir + "/postmaster.pid");
-  if (state || status.find("\nready") == status.npos) {
+  if (state || !status.contains("\nready")) {
     refusal_ = {};
     refused_since_ = Clock::now();
   } else if (Clock::now() >= refused_since_ + login_patience) {

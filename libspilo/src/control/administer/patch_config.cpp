@@ -141,7 +141,7 @@ std::vector<std::string> overridden_changes(Cluster& cluster,
       for (const auto& [name, answer] : answers)
         if (const auto* list = answer.find(place);
             list != nullptr && list->is_array() &&
-            std::ranges::count(*list->as_array(), json::Value(setting.first)) > 0)
+            std::ranges::contains(*list->as_array(), json::Value(setting.first)))
           names.push_back(name.str());
       if (!names.empty())
         out.push_back(fmt::format(

@@ -87,7 +87,7 @@ Cluster::Cluster(Caller& caller, const Settings& settings, const std::string& sc
   http_ = std::make_unique<net::HttpClient>(caller.io().get_executor(), caller.clock(), options);
   if (!settings.node_url.empty()) {
     node_url_ = settings.node_url;
-    if (node_url_.find("://") == std::string::npos) node_url_ = "http://" + node_url_;
+    if (!node_url_.contains("://")) node_url_ = "http://" + node_url_;
     node_is_verified_ =
         node_url_.starts_with("https://") && settings.tls.verify && settings.tls.verify_host;
     where_ = "node " + node_url_;
@@ -397,8 +397,7 @@ std::vector<Member> select_members(const Cluster& cluster,
                  fmt::format(" {}. Its members are: {}", cluster.name(), fmt::join(known, ", ")));
     }
     for (const auto& member : candidates)
-      if (member.name.str() == name &&
-          std::ranges::count(selected, member.name, &Member::name) == 0)
+      if (member.name.str() == name && !std::ranges::contains(selected, member.name, &Member::name))
         selected.push_back(member);
   }
   if (selected.empty()) throw Stop(Exit::error, fmt::format("No {} among provided members", role));

@@ -5,7 +5,7 @@ namespace spilo::control {
 namespace {
 
 bool mentions(const Answer& answer, std::string_view text) {
-  return answer.body.find(text) != std::string::npos;
+  return answer.body.contains(text);
 }
 
 bool leaves_doubt(const Answer& answer) {

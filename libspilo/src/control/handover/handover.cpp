@@ -129,9 +129,8 @@ class Handover {
       answer = post_until_ready(*target);
       if (accepted_) return accepted();
       // An old Patroni has no /switchover.
-      const bool old_daemon =
-          answer.has_value() && answer->status == 501 &&
-          answer->body.find("Server does not support this operation") != std::string::npos;
+      const bool old_daemon = answer.has_value() && answer->status == 501 &&
+                              answer->body.contains("Server does not support this operation");
       if (old_daemon) answer = post(*target, "/failover");
       if (accepted_) return accepted();
     }

@@ -30,7 +30,7 @@ void require_lock_name(const std::string& name) {
   constexpr std::string_view inner = "-.";
   if (name.empty() || name.size() > 50 ||
       name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-.") != name.npos ||
-      inner.find(name.front()) != inner.npos || inner.find(name.back()) != inner.npos)
+      inner.contains(name.front()) || inner.contains(name.back()))
     throw Stop(Exit::usage,
                fmt::format("\"{}\" is not the name of a lock. Use at most 50 small letters and "
                            "digits, with '-' or '.' between them.",

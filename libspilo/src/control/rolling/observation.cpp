@@ -45,7 +45,7 @@ void read_pending(Server& server, const json::Value& status) {
   if (reasons == nullptr || !reasons->is_object()) return;
 
   for (const auto& [name, change] : *reasons->as_object()) {
-    const bool lowered = std::ranges::count(bounded_by_primary, name) > 0 &&
+    const bool lowered = std::ranges::contains(bounded_by_primary, name) &&
                          number_at(change, "new_value") < number_at(change, "old_value");
     (lowered ? server.lowers : server.changes_other) = true;
   }

@@ -160,7 +160,7 @@ class RollingRestart {
   }
 
   bool is_chosen(const std::string& name) const {
-    return request_.members.empty() || std::ranges::count(request_.members, name) > 0;
+    return request_.members.empty() || std::ranges::contains(request_.members, name);
   }
 
   // A switchover restarts the old primary, but not always the old leader of a standby cluster.
@@ -172,7 +172,7 @@ class RollingRestart {
   }
 
   bool has_restarted(const std::string& name) const {
-    return std::ranges::count(restarted_, name) > 0;
+    return std::ranges::contains(restarted_, name);
   }
 
   bool is_outdated(const rolling::Server& server, const json::Value& status) const {

@@ -23,7 +23,7 @@ const Member* leads_without_us(const Situation& s) {
     if (member.name == s.id.node || member.state != "running") continue;
     if (!is_eligible(member)) continue;
     const auto& reaches = member.reaches;
-    if (reaches.empty() || std::ranges::count(reaches, s.id.node) > 0) continue;
+    if (reaches.empty() || std::ranges::contains(reaches, s.id.node)) continue;
     const auto votes =
         std::ranges::count_if(reaches, [&](const NodeName& other) { return sync.names(other); });
     const int own_vote = sync.names(member.name) ? 1 : 0;

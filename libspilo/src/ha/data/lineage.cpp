@@ -121,7 +121,7 @@ bool on_other_branch(const Situation& s) {
   // `history` may still end with an earlier promotion of the same leader.
   const bool is_last = term.lsn != Lsn{} && stored.switch_lsn >= term.lsn;
   return is_last ||
-         std::ranges::count(s.node->history, stored.switch_lsn, &HistoryLine::switch_lsn) == 0;
+         !std::ranges::contains(s.node->history, stored.switch_lsn, &HistoryLine::switch_lsn);
 }
 
 bool promotion_unfinished(const Situation& s) {

@@ -8,7 +8,7 @@ namespace spilo::ha::data {
 
 void unite(std::vector<LogPosition>& all, const std::vector<LogPosition>& more) {
   for (const auto& one : more)
-    if (std::ranges::find(all, one) == all.end()) all.push_back(one);
+    if (!std::ranges::contains(all, one)) all.push_back(one);
 }
 
 std::string members_to_hear(Inquiry& s, TimePoint since) {

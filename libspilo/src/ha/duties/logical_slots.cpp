@@ -17,7 +17,7 @@ bool was_listed(const Situation& s, const std::string& name) {
   const auto& last = s.mem.slots_planned;
   const auto planned = std::ranges::find(last.logical, name, &LogicalSlot::name);
   return (planned != last.logical.end() && !planned->unlisted) ||
-         std::ranges::count(last.retired, name) > 0;
+         std::ranges::contains(last.retired, name);
 }
 
 // Returns the logical slots that outlive a failover, without those that have the name of a member's
@@ -126,7 +126,7 @@ bool is_retired(const Situation& s, const LogicalSlot& slot) {
     return std::ranges::any_of(
                last.logical,
                [&](const auto& one) { return one.unlisted && one.name == slot.name; }) ||
-           std::ranges::count(last.retired, slot.name) > 0;
+           std::ranges::contains(last.retired, slot.name);
   // A deleted or restored `status` can lack a slot that the leader still has.
   return !s.restored && slot.confirmed <= s.cluster->status.optime;
 }
@@ -206,7 +206,7 @@ void warn_of_withheld(Plan& plan) {
   for (const auto& slot : permanent_logical(plan)) {
     if (!plan.node->accepts_writes() || !is_withheld(plan, slot)) continue;
     names.push_back(slot.name);
-    if (std::ranges::count(plan.mem.slots_withheld, slot.name) > 0) continue;
+    if (std::ranges::contains(plan.mem.slots_withheld, slot.name)) continue;
     plan.emit(Warn{fmt::format(
         "not creating logical slot {0}: an earlier primary had it, and this server has no usable "
         "copy. So the slot's consumer has lost changes. Run "
@@ -268,9 +268,9 @@ std::vector<std::string> slots_to_copy(const Situation& s) {
     const auto* copy = present(s, slot);
     // With the wrong `two_phase` in its copy, the next primary sends a prepared transaction twice,
     // or never. Patroni and the first release publish neither `timeline` nor `two_phase_slots`.
-    const bool two_phase = std::ranges::count(status.two_phase_slots, slot.name) > 0;
+    const bool two_phase = std::ranges::contains(status.two_phase_slots, slot.name);
     // Without `failover`, the next primary lets the consumer get ahead of its standbys.
-    const bool failover = std::ranges::count(status.failover_slots, slot.name) > 0;
+    const bool failover = std::ranges::contains(status.failover_slots, slot.name);
     const bool outdated = copy != nullptr && !copy->synced && status.timeline != TimelineId{} &&
                           (copy->two_phase != two_phase || (failover && !copy->failover));
     if ((copy == nullptr || outdated) && status.slots.contains(slot.name)) out.push_back(slot.name);

@@ -11,7 +11,7 @@ class Wanted {
       : own_(codec::slot_name(s.id.node)), published_(s.cluster->status.slots) {}
 
   void add(const std::string& name, bool read_here, Lsn reader = {}) {
-    if (name == own_ || std::ranges::count(slots_, name, &WantedSlot::name) > 0) return;
+    if (name == own_ || std::ranges::contains(slots_, name, &WantedSlot::name)) return;
     const auto published = published_.find(name);
     if (published != published_.end()) reader = std::max(reader, published->second);
     slots_.push_back(WantedSlot{name, read_here, read_here ? Lsn{} : reader});
@@ -59,9 +59,9 @@ bool crowds_disk(const Situation& s, const std::string& slot) {
 bool is_our_slot(const Situation& s, const std::string& slot) {
   const auto owns = [&](const NodeName& member) { return codec::slot_name(member) == slot; };
   const auto& last = s.mem.slots_planned;
-  return std::ranges::count(last.wanted, slot, &WantedSlot::name) > 0 ||
-         std::ranges::count(last.unused, slot) > 0 ||
-         std::ranges::count(s.cluster->status.retain_slots, slot) > 0 ||
+  return std::ranges::contains(last.wanted, slot, &WantedSlot::name) ||
+         std::ranges::contains(last.unused, slot) ||
+         std::ranges::contains(s.cluster->status.retain_slots, slot) ||
          std::ranges::any_of(s.f.known_members, [&](const auto& one) { return owns(one.first); }) ||
          std::ranges::any_of(s.node->remembered.members, owns);
 }
@@ -73,8 +73,8 @@ bool keeps_foreign_slots(const Situation& s) {
 
 // The agent would create a listed slot again after pg_drop_replication_slot().
 std::string how_to_drop(const DynamicConfig& config, const std::string& slot) {
-  const bool listed = std::ranges::count(config.permanent_slots, slot) > 0 ||
-                      std::ranges::count(config.logical_slots, slot, &LogicalSlot::name) > 0;
+  const bool listed = std::ranges::contains(config.permanent_slots, slot) ||
+                      std::ranges::contains(config.logical_slots, slot, &LogicalSlot::name);
   if (!listed || !config.use_slots) return {};
   return fmt::format(
       " with `spiloctl edit-config -s {}.{}=null`", section_of_slots(config.document), slot);
@@ -88,15 +88,15 @@ void warn_of_crowding(Plan& plan) {
   std::vector<std::string> names;
   for (const auto& [name, position] : plan.node->slots) {
     const bool stays = !config.use_slots || config.ignore_all_slots ||
-                       std::ranges::count(config.permanent_slots, name) > 0 ||
-                       std::ranges::count(config.ignored_slots, name) > 0;
+                       std::ranges::contains(config.permanent_slots, name) ||
+                       std::ranges::contains(config.ignored_slots, name);
     if (!crowds_disk(plan, position)) continue;
     if (stays || (keeps_foreign_slots(plan) && !is_our_slot(plan, name))) names.push_back(name);
   }
   for (const auto& slot : plan.node->logical_slots)
     if (!slot.lost && crowds_disk(plan, slot.restart)) names.push_back(slot.name);
   for (const auto& name : names)
-    if (std::ranges::count(plan.mem.slots_crowding, name) == 0)
+    if (!std::ranges::contains(plan.mem.slots_crowding, name))
       plan.emit(Warn{fmt::format(
           "the slot {} keeps more WAL than the disk has free space, and can fill the disk. Let its "
           "consumer catch up at the leader, end old transactions, set max_slot_wal_keep_size, or "
@@ -114,9 +114,9 @@ bool gives_way(const Situation& s, const std::string& slot) {
   const bool awaited =
       s.node->accepts_writes() &&
       holds_consumers(s.config, s.node->server_version / 10000, s.cluster->status) &&
-      std::ranges::count(s.node->awaited_slots, slot) > 0;
-  return !kept_by_pause && !awaited && std::ranges::count(s.config.permanent_slots, slot) == 0 &&
-         std::ranges::count(s.node->wal_senders, slot, &WalSender::slot) == 0 &&
+      std::ranges::contains(s.node->awaited_slots, slot);
+  return !kept_by_pause && !awaited && !std::ranges::contains(s.config.permanent_slots, slot) &&
+         !std::ranges::contains(s.node->wal_senders, slot, &WalSender::slot) &&
          crowds_disk(s, slot);
 }
 
@@ -161,7 +161,7 @@ std::vector<WantedSlot> wanted_slots(const Situation& s) {
     // ever: see next_upstream(). Its slot on a replica must still advance.
     const bool synchronous = s.synchronous && s.cluster->sync.names(name);
     // Only the position of a cascading member can advance its permanent slot on the leader.
-    const bool permanent = std::ranges::count(s.config.permanent_slots, codec::slot_name(name)) > 0;
+    const bool permanent = std::ranges::contains(s.config.permanent_slots, codec::slot_name(name));
     const bool leader_needs = leads && (synchronous || permanent);
     if (!here && !everywhere && !leader_needs) continue;
     if (gives_way(s, member))
@@ -178,7 +178,7 @@ std::vector<WantedSlot> wanted_slots(const Situation& s) {
   if (!everywhere) return wanted.take();
   // A member that had the name of a logical slot must not block that slot after it has left.
   const auto retain = [&](const std::string& name, Lsn reader) {
-    if (std::ranges::count(s.config.logical_slots, name, &LogicalSlot::name) == 0)
+    if (!std::ranges::contains(s.config.logical_slots, name, &LogicalSlot::name))
       wanted.add(name, primary, reader);
   };
   // The leader keeps the slots of absent members for some time. An agent that has just started has
@@ -338,7 +338,7 @@ void keep_slots(Plan& plan) {
   auto& last = owned(plan.memory).slots_planned;
   forget_dropped(last, *plan.node);
   std::erase_if(last.logical, [&](const LogicalSlot& slot) {
-    return !has_slot(next.logical, slot.name) && std::ranges::count(next.retired, slot.name) == 0;
+    return !has_slot(next.logical, slot.name) && !std::ranges::contains(next.retired, slot.name);
   });
   const bool changed = !std::ranges::equal(next.wanted, last.wanted, same) ||
                        std::ranges::any_of(next.logical, [&](const LogicalSlot& slot) {

@@ -92,7 +92,7 @@ void keep_status(Plan& plan) {
   status.replayed = replayed_by_standbys(plan);
   status.paused = plan.paused && plan.node->accepts_writes() ? plan.id.node : NodeName();
   for (const auto& [name, seen] : plan.mem.slots_seen)
-    if (std::ranges::count(plan.config.permanent_slots, name) == 0)
+    if (!std::ranges::contains(plan.config.permanent_slots, name))
       status.retain_slots.push_back(name);
   if (plan.id.tags.nostream) std::erase(status.retain_slots, codec::slot_name(plan.id.node));
   const bool read_later = plan.cluster->read_started > plan.mem.status_at;

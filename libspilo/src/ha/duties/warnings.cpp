@@ -12,7 +12,7 @@ std::string missing_copies(const Situation& s) {
   if (!s.leader_other) return {};
   auto slots = slots_to_copy(s);
   std::erase_if(slots, [&](const std::string& name) {
-    return !s.paused && std::ranges::count(s.mem.slots_tried, name) == 0;
+    return !s.paused && !std::ranges::contains(s.mem.slots_tried, name);
   });
   if (slots.empty()) return {};
   return fmt::format(

@@ -44,7 +44,7 @@ std::vector<std::string> slots_to_install(const Situation& s) {
   // No session can advance or drop a copy of PostgreSQL. The restart hands it over to the agent.
   for (const auto& copy : s.node->logical_slots)
     if (copy.synced && (!duties::postgres_copies(s) || duties::crowds_disk(s, copy.restart)) &&
-        std::ranges::count(out, copy.name) == 0)
+        !std::ranges::contains(out, copy.name))
       out.push_back(copy.name);
   return out;
 }
@@ -55,12 +55,12 @@ Duration first_delay(const Situation& s, const std::vector<std::string>& slots) 
   // After a change of a slot's plugin or database, the leader needs a heartbeat to replace the slot
   // or to list it in `lost_slots`. An earlier restart would only copy the old slot again.
   if (std::ranges::any_of(copies, [&](const LogicalSlot& copy) {
-        return !copy.lost && std::ranges::count(slots, copy.name) > 0;
+        return !copy.lost && std::ranges::contains(slots, copy.name);
       }))
     return 2 * s.t.loop_wait;
   // PostgreSQL needs no restart, but its copy is usable only after the consumer has advanced.
   const auto has_flag = [&](const std::string& name) {
-    return std::ranges::count(s.cluster->status.failover_slots, name) > 0;
+    return std::ranges::contains(s.cluster->status.failover_slots, name);
   };
   if (duties::postgres_copies(s) && std::ranges::all_of(slots, has_flag)) return 30s;
   // The leader may be giving a new slot the flag `failover`, which the copy must have.
@@ -86,7 +86,7 @@ bool copy_slots(Plan& plan) {
     return false;
   }
   const bool failed = std::ranges::all_of(missing, [&](const std::string& name) {
-    return std::ranges::count(plan.mem.slots_tried, name) > 0;
+    return std::ranges::contains(plan.mem.slots_tried, name);
   });
   const auto again = failed && plan.mem.copied_slots_at != TimePoint{}
                          ? plan.mem.copied_slots_at + pause_after_copy(plan, missing)

@@ -352,7 +352,7 @@ std::vector<Member> keyless_members(const Situation& s) {
   if (s.restored)
     for (const auto& [name, api_url] : s.mem.remembered.failsafe)
       if (name != s.id.node && !s.f.known_members.contains(name) &&
-          std::ranges::count(keyless, name, &Member::name) == 0)
+          !std::ranges::contains(keyless, name, &Member::name))
         keyless.push_back({.name = name, .api_url = api_url});
   return keyless;
 }

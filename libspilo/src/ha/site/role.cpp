@@ -102,7 +102,7 @@ void note_read(Update& u, const ClusterView& view, bool leads) {
 
 void note_answer(Update& u, const LastPrimaryAnswered& event) {
   // PostgreSQL is starting or stopping, so it does not tell its role yet.
-  const bool starts = event.refusal.find("57P03") != std::string::npos;
+  const bool starts = event.refusal.contains("57P03");
   owned(u.facts).outside_leads = event.leads.value_or(!event.refusal.empty() && !starts);
   note_since(owned(u.facts).outside_starts_since, starts, u.now);
   note_since(

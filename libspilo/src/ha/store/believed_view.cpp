@@ -87,7 +87,7 @@ void keep_lost_facts(const Update& u, ClusterView& view) {
   view.status.optime = std::max(view.status.optime, status.optime);
   // A member that joined after the backup may be absent now, and still needs its slot.
   for (const auto& name : status.retain_slots) {
-    if (std::ranges::count(view.status.retain_slots, name) > 0) continue;
+    if (std::ranges::contains(view.status.retain_slots, name)) continue;
     view.status.retain_slots.push_back(name);
     if (status.slots.contains(name)) view.status.slots[name] = status.slots.at(name);
   }

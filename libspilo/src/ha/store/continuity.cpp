@@ -8,7 +8,7 @@ namespace {
 // a node has led again. The numbers of the grants may have begun again with 1.
 bool led_after_loss(const ClusterView& view, const std::vector<LogPosition>& known) {
   return std::ranges::any_of(
-      view.losses, [&](const LogPosition& loss) { return std::ranges::count(known, loss) == 0; });
+      view.losses, [&](const LogPosition& loss) { return !std::ranges::contains(known, loss); });
 }
 
 bool has_older_keys(const ClusterView& view, const ClusterMemory& kept) {

@@ -34,7 +34,7 @@ NameInUse name_in_use(const Identity& identity,
   // changed since. An earlier version of the agent did not write the device, which comes last.
   // In a systemd unit with ProcSubset=pid the agent can't read the id of the boot. Then the key can
   // also come from a machine of which this one is a clone.
-  const bool boot_known = home.find("@-") == std::string::npos;
+  const bool boot_known = !home.contains("@-");
   const bool told = before != nullptr && !before->home.empty();
   if (told && boot_known && (home == before->home || home.starts_with(before->home + "-")))
     return {};

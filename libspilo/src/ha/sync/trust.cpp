@@ -349,7 +349,7 @@ void tell_reached(Plan& plan) {
   // use the outcome of the last question, which takes at most 2 s.
   const auto last = plan.f.peers.find(leader->name);
   if (last == plan.f.peers.end() || last->second.asked_at < plan.now - 5s) return;
-  if (std::ranges::count(probes.answers, &last->second) == 0)
+  if (!std::ranges::contains(probes.answers, &last->second))
     probes.answers.push_back(&last->second);
   owned(plan.memory).reaches.clear();
   // The leader's agent can answer although a firewall lets no packet through to its PostgreSQL.

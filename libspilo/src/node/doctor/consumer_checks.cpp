@@ -22,7 +22,7 @@ std::vector<std::string> unawaited_slots(const ClusterView& view, const NodeView
         out.push_back(codec::slot_name(member.name));
   }
   std::erase_if(out, [&](const std::string& name) {
-    return std::ranges::count(leader.awaited_slots, name) > 0;
+    return std::ranges::contains(leader.awaited_slots, name);
   });
   return out;
 }
@@ -58,7 +58,7 @@ void check_lost_slots(Findings& out, const ClusterView& view, const NodeView& le
 void check_plugins(Findings& out, const DynamicConfig& config, const pg::ServerFacts& server) {
   if (!server.admitted_plugins) return;
   for (const auto& slot : config.logical_slots)
-    if (std::ranges::count(*server.admitted_plugins, slot.plugin) == 0)
+    if (!std::ranges::contains(*server.admitted_plugins, slot.plugin))
       out.add(
           check::slot_plugin,
           fmt::format("output_plugin_libraries lacks {}, so this server refuses the consumer of "

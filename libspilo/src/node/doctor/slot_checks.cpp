@@ -22,7 +22,7 @@ bool is_known_slot(const ClusterView& view, const LogicalSlot& slot) {
                             &config.ignored_slots,
                             &config.slots_until_demotion,
                             &view.status.retain_slots})
-    if (std::ranges::count(*names, slot.name) > 0) return true;
+    if (std::ranges::contains(*names, slot.name)) return true;
   return config.ignore_all_slots || std::ranges::any_of(view.members, [&](const Member& one) {
            return codec::slot_name(one.name) == slot.name;
          });

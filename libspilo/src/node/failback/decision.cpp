@@ -85,7 +85,7 @@ std::string running_operation(const PublicStatus& status, const Memory& memory) 
       return member.name.str() + " is catching up";
   }
   const bool sends_backup =
-      std::ranges::count(status.node->wal_senders, "backup", &WalSender::state) > 0;
+      std::ranges::contains(status.node->wal_senders, "backup", &WalSender::state);
   return sends_backup ? "a base backup is running" : "";
 }
 

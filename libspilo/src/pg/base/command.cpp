@@ -84,7 +84,7 @@ bool overrides_settings(std::string_view name) noexcept {
                                         "PGDATESTYLE",
                                         "PGTZ",
                                         "PGGEQO"};
-  return std::ranges::find(names, name) != std::end(names);
+  return std::ranges::contains(names, name);
 }
 
 // The variables that hide_libpq_variables() has removed, as "NAME=value".
@@ -427,8 +427,7 @@ Error script_failure(const Logger& log, const std::string& name, const Result<Ou
   log.warning("{}: {}", what, words);
 
   // This reason is harmless, and it keeps the next copy from filling the disk again.
-  if (const std::string full = std::strerror(ENOSPC); words.find(full) != words.npos)
-    what += ": " + full;
+  if (const std::string full = std::strerror(ENOSPC); words.contains(full)) what += ": " + full;
   return Error(code, what + "; the agent's log has the details");
 }
 

@@ -44,7 +44,7 @@ Result<void> use_files_of(const Account& account, ConnectParams& params) {
   const auto set_default = [&](const char* keyword, const char* variable, const char* file) {
     if (lacks(keyword, variable)) params.set(keyword, account.home + file);
   };
-  if (const auto* key = params.find("sslkey"); key != nullptr && key->find(':') != key->npos)
+  if (const auto* key = params.find("sslkey"); key != nullptr && key->contains(':'))
     return Error(errc::denied,
                  "`sslkey` names an OpenSSL engine, whose code would run in a process of root; "
                  "give the key as a file");
@@ -110,7 +110,7 @@ asio::awaitable<bool> wait_socket(Clock& clock,
 }  // namespace
 
 std::string_view refused_login_cure(std::string_view message) {
-  const auto has = [&](std::string_view part) { return message.find(part) != message.npos; };
+  const auto has = [&](std::string_view part) { return message.contains(part); };
   // The output of PostgreSQL's programs has no SQLSTATE.
   if (sqlstate_in(message) == "28P01" || has("password authentication failed"))
     return "; the password under postgresql.authentication is not the one that this server has: "
@@ -135,7 +135,7 @@ namespace {
 bool tls_refused(std::string_view message) {
   return std::ranges::any_of(
       std::array{"certificate", "SSL error: tlsv1", "SSL error: sslv3", "does not support SSL"},
-      [&](std::string_view part) { return message.find(part) != message.npos; });
+      [&](std::string_view part) { return message.contains(part); });
 }
 
 errc connect_errc(std::string_view message) {
@@ -144,7 +144,7 @@ errc connect_errc(std::string_view message) {
   if (state.starts_with("28")) return errc::denied;
   if (!state.empty()) return errc::command_failed;
   // This error comes from libpq itself, not from the server, so it has no SQLSTATE.
-  if (message.find("no password supplied") != std::string_view::npos) return errc::denied;
+  if (message.contains("no password supplied")) return errc::denied;
   if (tls_refused(message)) return errc::command_failed;
   return errc::unavailable;
 }
@@ -498,7 +498,7 @@ const std::string& Connection::sqlstate() const noexcept {
 }
 
 std::string sql_literal(std::string_view text) {
-  std::string out = text.find('\\') == std::string_view::npos ? "'" : " E'";
+  std::string out = !text.contains('\\') ? "'" : " E'";
   for (const char c : text) {
     if (c == '\'' || c == '\\') out += c;
     out += c;

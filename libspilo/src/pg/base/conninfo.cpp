@@ -52,7 +52,7 @@ std::vector<Assignment> conninfo_pairs(std::string_view text) {
     if (quoted) ++at;
     std::string value;
     for (; at < text.size(); ++at) {
-      if (quoted ? text[at] == '\'' : blank.find(text[at]) != blank.npos) break;
+      if (quoted ? text[at] == '\'' : blank.contains(text[at])) break;
       if (text[at] == '\\' && at + 1 < text.size()) ++at;
       value += text[at];
     }

@@ -29,8 +29,7 @@ bool has_unknown_name(const std::filesystem::path& program) {
   const auto target = std::filesystem::canonical(program, error).filename().string();
   if (error || std::string_view(magic, sizeof magic) != "\177ELF") return false;
   for (const char* name : {"postgres", "postmaster"})
-    if (target.find(name) != std::string::npos || program.filename().string().starts_with(name))
-      return false;
+    if (target.contains(name) || program.filename().string().starts_with(name)) return false;
   return true;
 }
 
@@ -39,13 +38,13 @@ bool has_unknown_name(const std::filesystem::path& program) {
 std::string Programs::path(const std::string& name) const {
   const auto renamed = options_.bin_name.find(name);
   const auto& file = renamed != options_.bin_name.end() ? renamed->second : name;
-  if (options_.bin_dir.empty() || file.find('/') != std::string::npos) return file;
+  if (options_.bin_dir.empty() || file.contains('/')) return file;
   return options_.bin_dir + "/" + file;
 }
 
 std::string Programs::full_path(const std::string& name) const {
   auto file = path(name);
-  if (file.find('/') != std::string::npos) return from_root(file);
+  if (file.contains('/')) return from_root(file);
   const auto found = find_executable(file, own_search_path());
   return found.empty() ? file : from_root(found);
 }

@@ -187,7 +187,7 @@ Async<void> Copier::basebackup(ha::Upstream upstream) {
   if (command.has_error()) co_return command.error();
   say_("copying from " + upstream.name.str() + ": waiting for its checkpoint");
   const auto told = co_await others_.setting_of(upstream, "checkpoint_timeout");
-  const bool spread = std::ranges::find(command->argv, "--checkpoint=fast") == command->argv.end();
+  const bool spread = !std::ranges::contains(command->argv, "--checkpoint=fast");
   const auto first =
       longest_checkpoint(told.has_value() ? *told : std::string(), spread) + stall_limit;
   Patience patience(clock_, first, stall_limit, copy_limit);

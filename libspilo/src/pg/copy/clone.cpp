@@ -171,8 +171,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
   auto copied = co_await copier.copy(task.upstream, std::move(*methods));
   // The old data stay in use, and their certificates may be renewed before the next start.
   if (copied.has_error()) warn_of(log, tls_files.put_back());
-  copy_filled_disk =
-      copied.has_error() && copied.error().text().find(std::strerror(ENOSPC)) != std::string::npos;
+  copy_filled_disk = copied.has_error() && copied.error().text().contains(std::strerror(ENOSPC));
 
   const auto source = task.upstream.name.empty() ? "a backup" : task.upstream.name.str();
   if (copied.has_error()) co_return copied.error().in("copy from " + source);

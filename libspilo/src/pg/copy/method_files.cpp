@@ -34,9 +34,9 @@ void add_method_files(const std::string& directory,
       out.folders.push_back(path);
       add_method_files(path, places, false, out);
     } else if (S_ISREG(info.st_mode) && info.st_size <= largest_text &&
-               (name.ends_with(".conf") || (is_top && name.find(".log") == name.npos))) {
+               (name.ends_with(".conf") || (is_top && !name.contains(".log")))) {
       const auto text = read_file(path);
-      if (text.has_value() && text->find('\0') == text->npos)
+      if (text.has_value() && !text->contains('\0'))
         out.texts.push_back({path, *text, info.st_mode & 0777});
     }
   }

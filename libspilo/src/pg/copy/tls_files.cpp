@@ -77,7 +77,7 @@ std::vector<std::string> TlsFiles::configured_paths() const {
   std::vector<std::string> out = {"server.crt", "server.key"};  // PostgreSQL's defaults
   for (const auto& file : {configuration_.path(), places_.data_dir() + "/postgresql.auto.conf"})
     for (const auto& line : read_conf_lines(file).lines)
-      if (std::ranges::count(tls_parameters, line.name) > 0) out.push_back(line.value);
+      if (std::ranges::contains(tls_parameters, line.name)) out.push_back(line.value);
   for (const auto name : tls_parameters)
     if (const auto* value = configuration_.settings().parameter(name)) out.push_back(*value);
   for (const auto* one : {&options_.superuser, &options_.replication, &options_.rewind})

@@ -24,7 +24,7 @@ Result<std::vector<std::string>> PrivateSocket::open(const std::string& data_dir
   const char* given = std::getenv("TMPDIR");
   const std::string places[] = {given != nullptr ? given : "", "/tmp", parent_of(data_dir)};
   for (auto path : places) {
-    if (!path.starts_with('/') || path.size() > 70 || path.find(',') != path.npos) continue;
+    if (!path.starts_with('/') || path.size() > 70 || path.contains(',')) continue;
     path += "/spilo-XXXXXX";
     if (::mkdtemp(path.data()) == nullptr) continue;
     directory_ = path;

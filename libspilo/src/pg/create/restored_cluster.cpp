@@ -106,7 +106,7 @@ bool pauses_at_target(const PgOptions& options, const DirectoryMethod& method) {
   std::istringstream lines(lower_case(*text));
   for (std::string line; std::getline(lines >> std::ws, line);)
     if (line.starts_with(name)) action = line.substr(0, line.find('#'));
-  return action.find("pause") != std::string::npos;
+  return action.contains("pause");
 }
 
 // Whether the program has restored a cluster of which members may exist. A snapshot, or a copy of a
@@ -333,7 +333,7 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
 // server, so end it: the next start continues the recovery.
 void PgController::Impl::end_abandoned_recovery() {
   const auto opts = read_file(options.data_dir + "/postmaster.opts");
-  if (opts.has_error() || opts->find(recovery_conf_name) == std::string::npos) return;
+  if (opts.has_error() || !opts->contains(recovery_conf_name)) return;
   const auto file = postmaster.live();
   if (!file || file->single_user) return;
   log.warning("the agent that recovered the restored cluster has ended: ending its server {}",

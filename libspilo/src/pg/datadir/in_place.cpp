@@ -146,7 +146,7 @@ Result<void> DataDirectory::mark_rewinding(bool begins) {
 std::string missing_mount_of(const std::string& path) {
   const auto mounted = mounts_of("/proc/self/mounts");
   for (const auto& place : mounts_of("/etc/fstab"))
-    if ((path + "/").starts_with(place + "/") && std::ranges::find(mounted, place) == mounted.end())
+    if ((path + "/").starts_with(place + "/") && !std::ranges::contains(mounted, place))
       return place;
   return {};
 }

@@ -64,7 +64,7 @@ bool has_writer_in(const std::string& directory) {
                                                OVERLAYFS_SUPER_MAGIC};
   struct statfs disk {};
   if (::statfs(directory.c_str(), &disk) != 0 ||
-      std::ranges::count(local, static_cast<std::uint32_t>(disk.f_type)) == 0)
+      !std::ranges::contains(local, static_cast<std::uint32_t>(disk.f_type)))
     return false;
   return std::ranges::any_of(names_in(directory), [&](const std::string& name) {
     return name.find_first_not_of("0123456789ABCDEF") == std::string::npos &&

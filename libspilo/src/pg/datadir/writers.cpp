@@ -22,16 +22,14 @@ bool writes_there(const std::string& process, const std::string& directory) {
   const std::string end(1, '\0');
   const auto words = read_file(process + "/cmdline");
   if (words.has_error()) return false;
-  if (words->find("--pgdata=" + directory + end) != std::string::npos) return true;
-  if (words->find("pg_rewind") != std::string::npos &&
-      words->find(end + "-D" + end + directory + end) != std::string::npos)
+  if (words->contains("--pgdata=" + directory + end)) return true;
+  if (words->contains("pg_rewind") && words->contains(end + "-D" + end + directory + end))
     return true;
   // The environment of other users' processes can't be read. So these processes do not count as
   // writers.
   const auto environment = read_file(process + "/environ");
   return environment.has_value() &&
-         (end + *environment).find(fmt::format("{}{}={}{}", end, writes_to, directory, end)) !=
-             std::string::npos;
+         (end + *environment).contains(fmt::format("{}{}={}{}", end, writes_to, directory, end));
 }
 
 // True if `path` leads this process and the agent through no common directory. The agent of a host

@@ -131,8 +131,7 @@ void Observer::without_answer(NodeView& view, const PostmasterFile& file, const 
   view.problem = error.text();
   // The agent connects to the loopback address, but a server's certificate is usually valid only
   // for the name that other machines use. So add advice to the error.
-  if (!options_.use_unix_socket &&
-      view.problem.find("does not match host name") != std::string::npos)
+  if (!options_.use_unix_socket && view.problem.contains("does not match host name"))
     view.problem +=
         "; set postgresql.use_unix_socket: true, and this agent needs no certificate of its server";
   if (postmaster_.stopping() || file.status == "stopping") {

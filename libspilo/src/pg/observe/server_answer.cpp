@@ -153,7 +153,7 @@ bool has_fixed_standbys(pid_t postmaster) {
   if (words.has_error()) return false;
   auto text = lower_case(*words);
   std::ranges::replace(text, '-', '_');  // PostgreSQL accepts both in a name
-  return text.find(std::string(sync_parameter) + '=') != std::string::npos;
+  return text.contains(std::string(sync_parameter) + '=');
 }
 
 // Whether this standby has WAL up to the end of a segment, and has not replayed all of it.

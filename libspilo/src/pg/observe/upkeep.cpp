@@ -40,7 +40,7 @@ void PgController::Impl::remove_replaced_data(const NodeView& view, bool stream_
   // streamed may be an old backup, so the replaced data are kept then.
   const bool leads_replica =
       copy.has_streamed() && view.role == NodeView::Role::primary &&
-      std::ranges::count(view.wal_senders, "streaming", &WalSender::state) > 0;
+      std::ranges::contains(view.wal_senders, "streaming", &WalSender::state);
   if (view.running()) copy.finish_removal();
   if (stream_accepted || leads_replica)
     copy.remove_replaced(view.system_id, leads_replica, view.upstream_end);

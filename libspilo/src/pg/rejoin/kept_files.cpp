@@ -51,7 +51,7 @@ bool is_agents_kept_dir(const std::string& directory) {
       "files", "links", "list", "directories", "link-list", "sizes", "complete"};
   for (auto name : names_in(directory)) {
     if (name.ends_with(".tmp")) name.resize(name.size() - 4);
-    if (std::ranges::count(own, name) == 0) return false;
+    if (!std::ranges::contains(own, name)) return false;
   }
 
   std::error_code missing;

@@ -75,7 +75,7 @@ LocalEnd local_end(const RejoinFacts& facts) {
 }
 
 bool lost_on(const RejoinFacts& facts, TimelineId timeline) {
-  return std::ranges::count(facts.losses, timeline, &LogPosition::timeline) > 0;
+  return std::ranges::contains(facts.losses, timeline, &LogPosition::timeline);
 }
 
 // This node keeps its own data, because they might be newer than the upstream's. The store had lost
@@ -121,8 +121,8 @@ RejoinDecision decide_same_timeline(const RejoinFacts& facts, const LocalEnd& en
     const auto& history = facts.local_history;
     const bool began_at_loss =
         !history.empty() &&
-        std::ranges::count(facts.losses, LogPosition{history.back().timeline, history.back().end}) >
-            0;
+        std::ranges::contains(facts.losses,
+                              LogPosition{history.back().timeline, history.back().end});
     if (lost_on(facts, end.timeline) || began_at_loss) return keep(why);
     if (facts.removable) return {RejoinStep::keep, std::move(why)};
     return copy(facts, std::move(why));
@@ -460,7 +460,7 @@ bool may_be_begun_twice(const RejoinFacts& facts) {
   LogPosition begin;
   for (const auto& line : facts.upstream_history)
     if (line.timeline < parted->timeline) begin = {line.timeline, line.end};
-  return std::ranges::count(facts.losses, begin) > 0;
+  return std::ranges::contains(facts.losses, begin);
 }
 
 // True if the upstream began from a backup of one of our timelines, after pg_resetwal. The position
@@ -470,8 +470,8 @@ bool is_from_before_reset(const RejoinFacts& facts) {
   const auto ours = local_end(facts).timeline;
   const auto parted =
       find_divergence(ours, facts.local_history, facts.upstream_timeline, facts.upstream_history);
-  return std::ranges::count(facts.losses, LogPosition{parted ? parted->timeline : ours, Lsn{}}) >
-             0 &&
+  return std::ranges::contains(facts.losses,
+                               LogPosition{parted ? parted->timeline : ours, Lsn{}}) &&
          !facts.is_backup && facts.local.backup_start == Lsn{};
 }
 

@@ -23,7 +23,7 @@ bool needs_wal_after_rewind(const std::string& data_dir, const ControlData& cont
   auto label = read_file(data_dir + "/backup_label");
   if (label.has_error() && control.backup_start != Lsn{})
     label = read_file(data_dir + "/backup_label.old");
-  return label.has_value() && label->find("BACKUP METHOD: pg_rewind") != std::string::npos;
+  return label.has_value() && label->contains("BACKUP METHOD: pg_rewind");
 }
 
 // True if these data were those of a site with its own primary, and the upstream is an external server.

@@ -206,8 +206,7 @@ Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
     // Paths in restore_command are relative to the data directory, but pg_rewind does not go there.
     // A program that uses the library may have configured paths relative to its own directory.
     const auto& program = command.argv[0];
-    if (options_.data_dir.starts_with('/') &&
-        (program.starts_with('/') || program.find('/') == std::string::npos))
+    if (options_.data_dir.starts_with('/') && (program.starts_with('/') || !program.contains('/')))
       command.working_directory = places_.data_dir();
     if (programs_.major() >= 15) command.arg("--config-file=" + configuration_.path());
   }
@@ -228,7 +227,7 @@ Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
   const auto show = [this, &what, &patience, &output, &copies](std::string_view piece) {
     patience.heard(piece);
     output.append(piece);
-    copies = copies || piece.find("%) copied") != std::string_view::npos;
+    copies = copies || piece.contains("%) copied");
     // The output has lines like "123456/654321 kB (18%) copied".
     const auto percent = piece.rfind("%)");
     const auto open = percent == std::string_view::npos ? percent : piece.rfind('(', percent);

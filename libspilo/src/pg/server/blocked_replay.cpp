@@ -99,9 +99,8 @@ void BlockedReplay::end_sessions_unasked(pid_t server) {
     if (file.has_error()) continue;
     // "postgres: NAME OF THE CLUSTER: USER DATABASE ADDRESS(PORT) idle in transaction"
     const std::string_view title(file->c_str());
-    const bool of_client = title.find(") ") != title.npos || title.find(" [local] ") != title.npos;
-    if (!of_client || title.find(": walsender ") != title.npos || title.ends_with(" idle"))
-      continue;
+    const bool of_client = title.contains(") ") || title.contains(" [local] ");
+    if (!of_client || title.contains(": walsender ") || title.ends_with(" idle")) continue;
     if (postmaster_.signal(pid, SIGTERM) && ended_sessions_.emplace(std::to_string(pid)).second)
       log_.warning("the session of process {} may hold up the replay, and was ended", pid);
   }

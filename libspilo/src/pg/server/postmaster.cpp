@@ -123,7 +123,7 @@ bool has_clients(pid_t postmaster, TimePoint stopped_at) {
     if (title.has_error()) return false;
     const auto text = std::string(title->c_str()) + " ";
     for (const char* kind : {"startup", "checkpointer", "background writer", "logger", "io worker"})
-      if (text.find(fmt::format(": {} ", kind)) != text.npos) return false;
+      if (text.contains(fmt::format(": {} ", kind))) return false;
     return true;
   });
 }
@@ -134,7 +134,7 @@ ServerProcess process_of(pid_t postmaster, std::string_view kind) {
     const auto title = read_file(fmt::format("/proc/{}/cmdline", pid));
     if (title.has_error()) continue;
     const std::string text(title->c_str());
-    if ((text + " ").find(name) != text.npos) return {pid, text};
+    if ((text + " ").contains(name)) return {pid, text};
   }
   return {};
 }
@@ -243,8 +243,8 @@ std::string listen_addresses_of(const std::string& data_dir) {
 // `data_directory`, too.
 bool Postmaster::started_by_patroni() const {
   const auto text = read_file(places_.data_dir() + "/postmaster.opts");
-  return text.has_value() && text->find("\"--cluster_name=") != std::string::npos &&
-         text->find("\"--data_directory=") == std::string::npos;
+  return text.has_value() && text->contains("\"--cluster_name=") &&
+         !text->contains("\"--data_directory=");
 }
 
 pid_t Postmaster::hidden() const {
@@ -287,8 +287,8 @@ void Postmaster::remove_stale_socket_locks(std::string_view directories, int por
 }
 
 bool Postmaster::names_data_dir(const std::string& lock_file) const {
-  return lock_file.find("\n" + places_.given_data_dir() + "\n") != std::string::npos ||
-         lock_file.find("\n" + places_.data_dir() + "\n") != std::string::npos;
+  return lock_file.contains("\n" + places_.given_data_dir() + "\n") ||
+         lock_file.contains("\n" + places_.data_dir() + "\n");
 }
 
 void Postmaster::adopt(pid_t pid) {
@@ -408,16 +408,16 @@ void Postmaster::find_moved() {
       continue;
     const auto words = read_file(process + "/cmdline");
     const auto noted = read_file(process + "/cwd/postmaster.pid");
-    const bool by_option = words.has_value() && words->find(started_here) != std::string::npos;
+    const bool by_option = words.has_value() && words->contains(started_here);
     const bool by_file = noted.has_value() && names_data_dir(*noted);
     const auto variables = read_file(process + "/environ");
     const auto given = end + given_data_dir_variable + "=" + places_.given_data_dir() + end;
     // In another container, the same link can have another target.
     guard::DirectoryId our_root, its_root;
-    const bool by_link =
-        variables.has_value() && (end + *variables).find(given) != std::string::npos &&
-        guard::directory_id("/", our_root) == 0 &&
-        guard::directory_id((process + "/root").c_str(), its_root) == 0 && our_root == its_root;
+    const bool by_link = variables.has_value() && (end + *variables).contains(given) &&
+                         guard::directory_id("/", our_root) == 0 &&
+                         guard::directory_id((process + "/root").c_str(), its_root) == 0 &&
+                         our_root == its_root;
     if (!by_option && !by_file && !by_link) continue;
     // `postgres -C` never enters the data directory, and a postmaster does so a moment after its
     // start. Until then it may share its working directory with unrelated processes.

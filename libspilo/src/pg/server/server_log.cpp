@@ -31,7 +31,7 @@ constexpr std::string_view start_mark = ", compiled by ";
 constexpr std::string_view after_severity = ":  ";
 
 bool has(std::string_view text, std::string_view mark) {
-  return text.find(mark) != text.npos;
+  return text.contains(mark);
 }
 
 // Whether a line of an English log can give the reason for a failure. Not the refusals of clients, and

@@ -78,7 +78,7 @@ std::vector<std::string> ServerModule::added_to(std::vector<std::string> argumen
   if (files_.empty()) return arguments;
   // Quote only where the list needs it: `pg_ctl restart` can't repeat an argument with quotes.
   const auto& file = files_.back();
-  const bool plain = file.find(',') == std::string::npos;
+  const bool plain = !file.contains(',');
   arguments.push_back("--shared_preload_libraries=" + (plain ? file : sql_identifier(file)));
   return arguments;
 }
@@ -87,7 +87,7 @@ std::vector<std::string> ServerModule::added_to(std::vector<std::string> argumen
 bool ServerModule::choose_other(const std::string& messages) {
   if (files_.empty()) return false;
   const auto name = std::filesystem::path(files_.back()).filename().string();
-  if (messages.find(name) == std::string::npos) return false;
+  if (!messages.contains(name)) return false;
   files_.pop_back();
   if (!files_.empty()) return true;
 

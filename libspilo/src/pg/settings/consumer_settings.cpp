@@ -72,8 +72,8 @@ void limit_awaited_slots(Settings& out,
 
   // The agent knows only the members. A slot that the user keeps can belong to another site.
   const auto replaced = std::erase_if(slots, [&](const std::string& name) {
-    return !dynamic.ignore_all_slots && std::ranges::count(dynamic.permanent_slots, name) == 0 &&
-           std::ranges::count(dynamic.ignored_slots, name) == 0;
+    return !dynamic.ignore_all_slots && !std::ranges::contains(dynamic.permanent_slots, name) &&
+           !std::ranges::contains(dynamic.ignored_slots, name);
   });
   if (replaced > 0)
     out.warnings.emplace_back(
@@ -105,7 +105,7 @@ void admit_plugins(Settings& settings,
   const std::string name = "output_plugin_libraries";
   if (!has_further_plugins(dynamic) || !restricts_plugins(version) ||
       settings.parameter(name) != nullptr ||
-      std::ranges::count(read_conf_lines(included).lines, name, &ConfLines::Line::name) > 0)
+      std::ranges::contains(read_conf_lines(included).lines, name, &ConfLines::Line::name))
     return;
   std::string plugins = "pgoutput, test_decoding";
   for (const auto& plugin : further_plugins(dynamic)) plugins += ", " + sql_identifier(plugin);

@@ -66,7 +66,7 @@ constexpr const char* ident_question =
 // contain a secret, and each client of the REST interface sees the complaint.
 std::string_view without_secrets(std::string_view error, std::string_view file, int line) {
   for (int skipped = 1; skipped < line; ++skipped) file.remove_prefix(file.find('\n') + 1);
-  if (file.substr(0, file.find('\n')).find('=') == file.npos) return error;
+  if (!file.substr(0, file.find('\n')).contains('=')) return error;
   error = error.substr(0, error.find_first_of("\":"));
   return error.substr(0, error.find_last_not_of(' ') + 1);
 }
@@ -114,8 +114,7 @@ std::string with_lines_disabled(std::string_view text, std::string_view numbers)
   std::string out;
   for (int number = 1; !text.empty(); ++number) {
     const auto length = text.find('\n') + 1;
-    if (numbers.find(fmt::format("<{}>", number)) != numbers.npos)
-      out += "# refused by PostgreSQL: ";
+    if (numbers.contains(fmt::format("<{}>", number))) out += "# refused by PostgreSQL: ";
     out += text.substr(0, length);
     text.remove_prefix(length);
   }
@@ -166,7 +165,7 @@ Async<void> Configuration::leave_out_refused(TimePoint deadline) {
   tell_refused(left_out_);
   // pg_file_settings shows no line of a file after its first syntax error. So a file that is built from
   // this view would lack the upstream and the synchronous standbys.
-  if (left_out_.find(fmt::format(" of {}: syntax error", answer->text(0, 3))) != left_out_.npos)
+  if (left_out_.contains(fmt::format(" of {}: syntax error", answer->text(0, 3))))
     co_return Result<void>{};
   std::string text(written_by_agent);
   // A refused line may have been a wrong change of a parameter. So the accepted values come first.
@@ -283,7 +282,7 @@ Async<void> Configuration::judge(bool complain) {
     co_return Result<void>{};
   }
   std::string complaints(rows->text(0, 6));
-  if (complaints.find(left_out_) == complaints.npos)
+  if (!complaints.contains(left_out_))
     complaints = left_out_ + (complaints.empty() ? "" : "; ") + complaints;
   tell_refused(complaints);
   const auto missing = missing_libraries(rows->text(0, 4), std::string(rows->text(0, 3)));

@@ -20,7 +20,7 @@ std::optional<boost::asio::ip::address> as_ip_address(const std::string& host) {
 
 // Whether a server that listens at `hosts` accepts connections for `wanted`.
 bool listens_at(std::string_view hosts, const std::string& wanted) {
-  const auto* wildcard = wanted.find(':') != std::string::npos ? "::" : "0.0.0.0";
+  const auto* wildcard = wanted.contains(':') ? "::" : "0.0.0.0";
   return std::ranges::any_of(split_list(hosts), [&](const std::string& host) {
     return host == wanted || host == "*" || host == wildcard ||
            (host == "localhost" && wanted == "127.0.0.1");
@@ -33,7 +33,7 @@ std::string reachable_host(const PgOptions& configured,
                            std::string_view hosts,
                            const std::string& wanted) {
   const auto wanted_address = as_ip_address(wanted);
-  if (!wanted_address || std::ranges::count(split_list(configured.listen), wanted) == 0)
+  if (!wanted_address || !std::ranges::contains(split_list(configured.listen), wanted))
     return wanted;
   std::string found;
   for (const auto& host : split_list(hosts)) {

@@ -514,7 +514,7 @@ std::string primary_conninfo(const PgOptions& options,
       account.channel_binding.empty()
           ? options.local_document.get_string("channel_binding", "prefer")
           : account.channel_binding);
-  if (given("host", "").find(',') != std::string::npos)
+  if (given("host", "").contains(','))
     add("target_session_attrs", given("target_session_attrs", "read-write"));
   if (major >= 17)
     add("sslnegotiation", account.sslnegotiation.empty() ? "postgres" : account.sslnegotiation);
@@ -629,7 +629,7 @@ std::vector<std::string> blamed_parameters(std::string_view messages,
   std::vector<std::string> out;
   for (const auto& [name, value] : known) {
     const auto quoted_name = fmt::format("parameter \"{}\"", name);
-    if (messages.find(quoted_name) != std::string_view::npos) out.push_back(name);
+    if (messages.contains(quoted_name)) out.push_back(name);
   }
   return out;
 }

@@ -54,7 +54,7 @@ Async<void> PgController::Impl::stop(ha::Task task) {
                     "`spiloctl demote-cluster`");
   }
   // Choose the host of a list before the stop. Afterwards a silent host would block writes for longer.
-  if (task.upstream.conn_url.find(',') != std::string::npos) {
+  if (task.upstream.conn_url.contains(',')) {
     const auto chosen = co_await others.ask(task.upstream, answer_due(5s), false);
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
     if (chosen.has_error()) co_return chosen.error().in("PostgreSQL was not stopped");

@@ -122,7 +122,7 @@ Async<bool> GivingWay::is_member(ha::Upstream upstream) {
   if (*scope != options_.scope.str() || slot->empty()) co_return false;
   const auto reader = co_await own_log_.reader_of(*slot, answer_due(clock_, options_, 5s));
   if (reader.has_error()) co_return reader.error();
-  co_return !reader->empty() && reader->find('/') == std::string::npos &&
+  co_return !reader->empty() && !reader->contains('/') &&
       codec::slot_name(NodeName(*reader)) == *slot;
 }
 

@@ -109,7 +109,7 @@ Result<void> write_mappings(const std::string& directory, const Rows& files) {
 
 Lsn with_saved_slots(const std::string& data_dir, Lsn oldest) {
   for (const auto& name : names_in(data_dir + "/pg_replslot")) {
-    if (name.find('.') != name.npos) continue;  // not the name of a slot
+    if (name.contains('.')) continue;  // not the name of a slot
     const auto state = read_file(state_path(data_dir, name));
     if (state.has_error()) return {};
     if (is_logical(*state) && restart_of(*state) != Lsn{})
@@ -280,7 +280,7 @@ void SlotFiles::remove_without_logical_wal(const std::vector<LogicalSlot>& perma
   if (allows_logical_slots(level, places_)) return;
   const auto slots = places_.data_dir() + "/pg_replslot";
   for (const auto& name : names_in(slots)) {
-    if (std::ranges::count(permanent, name, &LogicalSlot::name) > 0) continue;
+    if (std::ranges::contains(permanent, name, &LogicalSlot::name)) continue;
     const auto place = fmt::format("{}/{}", slots, name);
     const auto state = read_file(place + "/state");
     if (state.has_error() || !is_logical(*state)) continue;

@@ -40,7 +40,7 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present,
                                       const SlotPlan& plan,
                                       const std::vector<std::string>& awaited) {
   const auto is_awaited = [&](const std::string& name) {
-    return std::ranges::count(awaited, name) > 0;
+    return std::ranges::contains(awaited, name);
   };
   std::vector<Statement> drop;
   std::vector<Statement> move;
@@ -48,8 +48,8 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present,
   for (const auto& slot : present) {
     const auto wanted = std::ranges::find(plan.wanted, slot.name, &WantedSlot::name);
     const bool known = wanted != plan.wanted.end();
-    const bool spared = std::ranges::count(plan.unused, slot.name) == 0 &&
-                        (!plan.drop_others || std::ranges::count(plan.spared, slot.name) > 0);
+    const bool spared = !std::ranges::contains(plan.unused, slot.name) &&
+                        (!plan.drop_others || std::ranges::contains(plan.spared, slot.name));
     if (slot.active || (known ? !is_stale(slot, *wanted, is_awaited(slot.name)) : spared)) {
       kept.push_back(slot.name);
     } else {
@@ -67,7 +67,7 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present,
   }
   auto out = std::move(drop);
   for (const auto& slot : plan.wanted) {
-    if (std::ranges::count(kept, slot.name) > 0) continue;
+    if (std::ranges::contains(kept, slot.name)) continue;
     // Create the slot only if it still does not exist. A member that makes its copy from this
     // server creates its own slot, perhaps after we have read the list.
     out.push_back({fmt::format("SELECT pg_create_physical_replication_slot({0}, {1}) WHERE NOT "

@@ -54,8 +54,7 @@ ConnectParams login_for_requirements(ConnectParams usual) {
 // 0A000: the server was built without ICU. PostgreSQL gives some of these errors the SQLSTATE of an
 // internal error. In each language, their text names setlocale() or an error code of ICU.
 bool is_missing_locale(std::string_view sqlstate, std::string_view message) {
-  const bool names_locale =
-      message.find("setlocale") != message.npos || message.find(": U_") != message.npos;
+  const bool names_locale = message.contains("setlocale") || message.contains(": U_");
   return sqlstate == "22023" || sqlstate == "0A000" || (sqlstate == "XX000" && names_locale);
 }
 

@@ -301,8 +301,8 @@ class Examination {
     if (outcome.has_value()) co_return Result<void>{};
     const auto error = outcome.error();
     if (error.is(errc::cancelled)) co_return error;
-    const bool refused = error.detail().find("pg_hba.conf") != std::string::npos ||
-                         error.detail().find("authentication failed") != std::string::npos;
+    const bool refused =
+        error.detail().contains("pg_hba.conf") || error.detail().contains("authentication failed");
     problem("{}{}",
             error.detail(),
             refused ? ". Admit the superuser by a line `local all ...` in pg_hba.conf" : "");
@@ -313,7 +313,7 @@ class Examination {
     const auto available = co_await fresh.list("SELECT name FROM pg_available_extensions");
     if (available.has_error()) co_return available.error();
     for (const auto& [name, databases] : extensions_)
-      if (std::ranges::count(*available, name) == 0)
+      if (!std::ranges::contains(*available, name))
         problem("PostgreSQL {} lacks the extension {} of database {}: install it, or drop it",
                 work_.record.to,
                 name,

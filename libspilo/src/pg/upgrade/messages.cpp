@@ -17,7 +17,7 @@ std::vector<std::string> lines_with(const std::string& text, std::vector<const c
   std::istringstream stream(text);
   for (std::string line; std::getline(stream, line);) {
     line.erase(0, line.find_first_not_of(" \t"));
-    const auto has = [&](const char* word) { return line.find(word) != std::string::npos; };
+    const auto has = [&](const char* word) { return line.contains(word); };
     if (!line.empty() && (words.empty() || std::ranges::any_of(words, has))) out.push_back(line);
   }
   return out;
@@ -37,8 +37,7 @@ std::string findings_below(const std::string& directory) {
     for (const auto& line :
          kind == ".txt" ? lines_with(*text) : lines_with(*text, {"error:", "FATAL:"}))
       // pg_upgrade learns that the old server runs from a start that fails.
-      if (kind == ".txt" ||
-          (line.find("postmaster.pid") == line.npos && logged.insert(line).second))
+      if (kind == ".txt" || (!line.contains("postmaster.pid") && logged.insert(line).second))
         out += "\n" + line;
   }
   return out;
@@ -49,7 +48,7 @@ std::string complaint_in(const std::string& output, const std::string& root) {
   for (const auto& line : lines_with(output)) {
     if (line.ends_with(" ok") || line.starts_with("---")) {
       out.clear();
-    } else if (line.find(root) == line.npos || line.find("error") != line.npos) {
+    } else if (!line.contains(root) || line.contains("error")) {
       if (line != "Failure, exiting") out += (out.empty() ? "" : " ") + line;
     }
   }

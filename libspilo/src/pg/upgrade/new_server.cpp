@@ -42,7 +42,7 @@ bool is_users_entry(const std::string& data, const std::string& name) {
                           "recovery.signal",
                           "lost+found"})
     if (name == own) return false;
-  return !is_own_entry(data, name) && std::ranges::count(cluster_entries, name) == 0;
+  return !is_own_entry(data, name) && !std::ranges::contains(cluster_entries, name);
 }
 
 // `database` is the row of template0. The names of its columns depend on the version.

@@ -44,7 +44,7 @@ std::vector<std::string> places_of_programs(const std::string& configured, int m
   auto others = packaged_postgres_places(major);
   others.insert(others.begin(), with_major(known, major));
   for (const auto& place : others)
-    if (!place.empty() && std::ranges::count(out, place) == 0) out.push_back(place);
+    if (!place.empty() && !std::ranges::contains(out, place)) out.push_back(place);
   return out;
 }
 

@@ -262,7 +262,7 @@ Async<std::unique_ptr<Connection>> OtherServers::open_one_of(ConnectParams param
 Async<std::unique_ptr<Connection>> OtherServers::open_to_primary(ConnectParams params,
                                                                  TimePoint deadline) const {
   const auto* host = params.find("host");
-  if (host != nullptr && host->find(',') != std::string::npos) {
+  if (host != nullptr && host->contains(',')) {
     auto to_primary = params;
     to_primary.set("target_session_attrs", "read-write");
     const auto half = clock_.now() + (deadline - clock_.now()) / 2;

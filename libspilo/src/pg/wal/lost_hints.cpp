@@ -34,7 +34,7 @@ std::optional<Lsn> lsn_after(std::string_view text, std::string_view mark) {
 // The transaction whose outcome this record of pg_waldump decides. A normal rollback decides
 // nothing, because the upstream's promotion has ended the transaction in the same way.
 std::optional<std::uint32_t> decided_transaction(std::string_view record) {
-  if (record.find("desc: COMMIT ") != std::string_view::npos) return number_after(record, " tx:");
+  if (record.contains("desc: COMMIT ")) return number_after(record, " tx:");
   const auto committed = number_after(record, "desc: COMMIT_PREPARED ");
   return committed ? committed : number_after(record, "desc: ABORT_PREPARED ");
 }
@@ -151,7 +151,7 @@ Async<bool> OwnLog::may_have_dead_index_entries(Divergence parted, LogPosition c
   auto redo = checkpoint.lsn;
   auto end = own.end;
   const auto read_lines = by_line([&](std::string_view line) {
-    if (line.find("desc: CHECKPOINT_") == std::string_view::npos) return;
+    if (!line.contains("desc: CHECKPOINT_")) return;
     redo = std::min(redo, lsn_after(line, " redo ").value_or(redo));
     if (number_after(line, "; tli ") != to_int(own.timeline)) return;
     auto found = *control;

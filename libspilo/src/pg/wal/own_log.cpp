@@ -141,7 +141,7 @@ Async<Lsn> OwnLog::find_damage(LogPosition start, Lsn end, TimePoint deadline) c
   const auto outcome = co_await run_program(clock_, command, deadline);
   if (outcome.has_error()) co_return outcome.error();
   // pg_waldump reports a damaged first record like an incomplete one, which ends with a full page.
-  if (outcome->output.find("could not find a valid record") != std::string::npos)
+  if (outcome->output.contains("could not find a valid record"))
     co_return to_int(end) % control->wal_block_size == 0 ? Lsn{} : start.lsn;
   constexpr std::string_view mark = "error in WAL record at ";
   const auto found = outcome->output.find(mark);
@@ -177,10 +177,10 @@ Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const
   bool listed = false;
   bool complete = false;
   const auto read_lines = by_line([&](std::string_view line) {
-    if (line.find("RUNNING_XACTS") == std::string_view::npos) return;
+    if (!line.contains("RUNNING_XACTS")) return;
     listed = true;
     // "subxid ovf" or "subxid overflowed", depending on the version
-    complete = complete || line.find("subxid ov") == std::string_view::npos;
+    complete = complete || !line.contains("subxid ov");
   });
   // The first list is usually complete. Then do not read the rest of the WAL, which can be large.
   const auto more_time = [&](pid_t) {

@@ -55,7 +55,7 @@ std::string checked_restore_command(const std::string& restore_command) {
 }
 
 bool is_checked(std::string_view restore_command) {
-  return restore_command.find(checked_restore_command("")) != std::string_view::npos;
+  return restore_command.contains(checked_restore_command(""));
 }
 
 std::string restore_command_for_standby(const std::string& restore_command) {
@@ -112,10 +112,10 @@ bool RepeatedCalls::asks_again(pid_t startup_process) {
   for (const auto shell : running) {
     // %p is RECOVERYXLOG for a segment, and RECOVERYHISTORY for a history file.
     const auto words = read_file(fmt::format("/proc/{}/cmdline", shell));
-    if (words.has_error() || words->find("/RECOVERY") == std::string::npos) continue;
+    if (words.has_error() || !words->contains("/RECOVERY")) continue;
     auto& shells = shells_[*words];
     // PostgreSQL also repeats a successful call for a history file.
-    if (words->find("RECOVERYXLOG") == std::string::npos) continue;
+    if (!words->contains("RECOVERYXLOG")) continue;
     if (shells.size() < 4) shells.insert(shell);
     repeats_ = shells.size() >= 4;
   }

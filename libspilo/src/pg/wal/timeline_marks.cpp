@@ -170,7 +170,7 @@ bool TimelineMarks::knows_abandoned(const std::vector<TimelineEnd>& upstream_his
   for (const auto& file : list_wal(places_.data_dir() + "/pg_wal")) {
     const TimelineId line{file.timeline};
     if (!file.history || line <= own || line >= upstream_timeline || is_mark(file)) continue;
-    if (std::ranges::count(upstream_history, line, &TimelineEnd::timeline) == 0) return true;
+    if (!std::ranges::contains(upstream_history, line, &TimelineEnd::timeline)) return true;
   }
   return false;
 }

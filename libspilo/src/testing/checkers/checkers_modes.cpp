@@ -19,8 +19,7 @@ void PauseChecker::after_step(NodeId node,
   if (!facts.cluster && unsaved_.contains(name)) paused_.erase(name);
   if (!facts.cluster) return;
   unsaved_.erase(name);
-  if (facts.node && !facts.node->running() &&
-      facts.node->saved_config.find(R"("pause":true)") == std::string::npos)
+  if (facts.node && !facts.node->running() && !facts.node->saved_config.contains(R"("pause":true)"))
     unsaved_.insert(name);
   const auto& config = facts.cluster->config;
   // After a loss of the store, a node without data may create a new cluster, which is not paused. Its
@@ -122,7 +121,7 @@ void StandbyChecker::promotion_began(SimServer& server) {
   const bool follows = term && codec::parse_term(term->value).follows_outside;
   // A restored store can lack the order. Then only a member that has read the demotion knows of it.
   const auto config = truth_.dcs.peek(truth_.scope, keys::config);
-  const bool ordered = !config || config->value.find("standby_cluster") != std::string::npos;
+  const bool ordered = !config || config->value.contains("standby_cluster");
   if (since_ && truth_.world.now() > *since_ && server.in_recovery() && follows && ordered)
     truth_.world.violation(fmt::format("standby cluster: {} is promoted", server.name()));
   if (!(follows && ordered) && informed_.contains(server.data().copy))

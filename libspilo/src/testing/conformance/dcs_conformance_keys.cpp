@@ -240,7 +240,7 @@ awaitable<void> value_too_large(Bench& b) {
   change.put("small", "x").put("large", std::string(most + 1, 'v'));
   auto done = co_await store.commit(std::move(change), b.soon());
   must_fail(done, errc::invalid_argument, "a value above value_bytes_max");
-  expect(done.error().detail().find(fmt::format("{}", most)) != std::string::npos,
+  expect(done.error().detail().contains(fmt::format("{}", most)),
          "the error does not name the limit: " + done.error().detail());
   const Snapshot snapshot = co_await b.read(store);
   expect(snapshot.all().empty(), "a part of the refused transaction was done");

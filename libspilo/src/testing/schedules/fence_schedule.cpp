@@ -129,7 +129,7 @@ class FenceSchedule {
     const auto way = ways.empty() ? "firewall" : rng_.pick(ways);
     say(way, leader_);
     cluster_.restart_after = Duration{};
-    is_false_alarm_ = std::ranges::count(false_alarms, way) > 0;
+    is_false_alarm_ = std::ranges::contains(false_alarms, way);
     if (is_false_alarm_) return raise_false_alarm(way);
     if (has("storeelection")) elect_in_store();
     if (way == "hiccup") return cut_leader_for(up_to(1s));

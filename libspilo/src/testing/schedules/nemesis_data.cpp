@@ -48,7 +48,7 @@ bool Nemesis::has_copy(std::size_t host) {
     const auto& server = cluster_.server(other);
     if (!server.streaming() || server.upstream() != &cluster_.server(host)) continue;
     ++copies;
-    if (std::ranges::count(voters, NodeName(server.name())) > 0) ++complete;
+    if (std::ranges::contains(voters, NodeName(server.name()))) ++complete;
   }
   const bool synchronous = !plan_.cluster.synchronous_mode.empty();
   return synchronous ? complete > 0 && complete == voters.size() : copies > 0;

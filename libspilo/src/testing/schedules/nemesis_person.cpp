@@ -42,7 +42,7 @@ bool Nemesis::strikes_alone(Action action) const {
                              &Nemesis::delete_key,
                              &Nemesis::spoil_key,
                              &Nemesis::add_namesake};
-  return plan_.plant == Plant::none && std::ranges::count(mistakes, action) > 0;
+  return plan_.plant == Plant::none && std::ranges::contains(mistakes, action);
 }
 
 bool Nemesis::strike_alone(Action action) {
@@ -157,7 +157,7 @@ void Nemesis::expect_to_lead(std::size_t host) {
           fmt::format("by hand: {} is named, but does not lead", server.name()));
   }
   const auto& leader = cluster_.server(*cluster_.leader());
-  if (std::ranges::count(leader.data().history, timeline) == 0)
+  if (!std::ranges::contains(leader.data().history, timeline))
     world_.violation(
         fmt::format("by hand: {} leads without the commits of {}", leader.name(), server.name()));
 }

@@ -36,7 +36,7 @@ void check_reasons(Simulation& cluster) {
     if (!cluster.agent_runs(host) || cluster.server(host).data().torn) return;
   for (std::size_t host = 0; host < cluster.size(); ++host) {
     const auto summary = cluster.board(host).get()->summary;
-    const auto says = [&](const char* words) { return summary.find(words) != std::string::npos; };
+    const auto says = [&](const char* words) { return summary.contains(words); };
     if (says("has not reported its WAL position") && !says("its data directory"))
       cluster.world().violation(
           fmt::format("liveness: all agents run, but {} says: {}", cluster.name(host), summary));
@@ -111,8 +111,7 @@ bool write_config_back(Simulation& cluster) {
   for (std::size_t host = 0; host < cluster.size(); ++host) {
     const auto view = parse_cluster(cluster.dcs().snapshot(cluster.scope()), TimePoint{});
     const auto* member = view.member(NodeName(cluster.name(host)));
-    if (member == nullptr || member->configuration_problem.find("--replace") == std::string::npos)
-      continue;
+    if (member == nullptr || !member->configuration_problem.contains("--replace")) continue;
     cluster.world().trace("OPERATOR", "writes the configuration of " + cluster.name(host));
     const auto saved = cluster.server(host).kept_config();
     for (const char* key : {"standby_cluster",

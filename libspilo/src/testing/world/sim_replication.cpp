@@ -304,7 +304,7 @@ bool SimServer::may_be_newer_than(const SimServer& other,
   // See may_be_begun_twice() in src/pg: equal histories, but another WAL.
   if (const auto count = data_.history.size(); count > 1 && data_.history == theirs.history) {
     const LogPosition begin{data_.history[count - 2].timeline, data_.history.back().begin};
-    if (std::ranges::count(losses, begin) > 0 && !is_prefix(data_, theirs)) return true;
+    if (std::ranges::contains(losses, begin) && !is_prefix(data_, theirs)) return true;
   }
   if (can_follow(other)) return false;
   LogPosition parted;
@@ -312,7 +312,7 @@ bool SimServer::may_be_newer_than(const SimServer& other,
   for (std::size_t i = 0; i < data_.history.size() && i < theirs.history.size(); ++i)
     if (data_.history[i] == theirs.history[i]) parted.timeline = data_.history[i].timeline;
   const bool own_timeline =
-      std::ranges::count(theirs.history, data_.timeline(), &TimelineStart::timeline) == 0;
+      !std::ranges::contains(theirs.history, data_.timeline(), &TimelineStart::timeline);
   return may_be_newer(losses, parted, {data_.timeline(), data_.end()}, own_timeline);
 }
 

@@ -351,7 +351,7 @@ void SimServer::wake_up() {
 void SimServer::set_slots(const SlotPlan& plan) {
   std::map<std::string, Lsn> next;
   for (const auto& [name, at] : slots_)
-    if (!plan.drop_others || std::ranges::count(plan.spared, name) > 0) next[name] = at;
+    if (!plan.drop_others || std::ranges::contains(plan.spared, name)) next[name] = at;
   for (const auto& name : plan.unused) next.erase(name);
   for (const auto& slot : plan.wanted) {
     const auto present = slots_.find(slot.name);
