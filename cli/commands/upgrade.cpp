@@ -6,6 +6,7 @@
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 #include "control/administer/major_upgrade.hpp"
+#include "core/numbers.hpp"
 #include "model/upgrade.hpp"
 
 namespace spilo::cli {
@@ -22,13 +23,11 @@ constexpr const char* rollback_goes_on =
 int target_of(const VerbOptions& options) {
   if (options.to.empty())
     throw WrongArguments("--to VERSION or --abort is needed, as in `spiloctl upgrade --to 18`");
-  int major = 0;
-  const char* end = options.to.data() + options.to.size();
-  const auto read = std::from_chars(options.to.data(), end, major);
-  if (read.ec != std::errc() || read.ptr != end)
+  const auto major = exact_number<int>(options.to);
+  if (!major)
     throw WrongArguments(
         fmt::format("--to {}: give a major version of PostgreSQL, such as 18", options.to));
-  return major;
+  return *major;
 }
 
 Exit end_upgrade(App& app, const VerbOptions& options) {

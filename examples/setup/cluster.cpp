@@ -4,6 +4,7 @@
 #include <charconv>
 #include <set>
 
+#include "core/numbers.hpp"
 #include "model/spelling.hpp"
 
 namespace setup {
@@ -64,10 +65,8 @@ bool is_network(const std::string& text) {
   const auto slash = text.find('/');
   if (slash == text.npos || !ip_address(text.substr(0, slash))) return false;
 
-  unsigned bits = 0;
-  const auto* end = text.data() + text.size();
-  const auto read = std::from_chars(text.data() + slash + 1, end, bits);
-  return read.ec == std::errc() && read.ptr == end && bits <= (is_ipv6(text) ? 128U : 32U);
+  const auto bits = spilo::exact_number<unsigned>(text.substr(slash + 1));
+  return bits && *bits <= (is_ipv6(text) ? 128U : 32U);
 }
 
 bool is_reachable_address(const std::string& address) {

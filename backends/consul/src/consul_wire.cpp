@@ -6,6 +6,7 @@
 #include <charconv>
 
 #include "../../open_store/src/transactions.hpp"
+#include "core/numbers.hpp"
 #include "model/json_parts.hpp"
 
 namespace spilo::consul::wire {
@@ -198,11 +199,7 @@ std::optional<Duration> parse_ttl_min(std::string_view body) {
 // ---- reading ------------------------------------------------------------------------------------
 
 std::optional<std::uint64_t> parse_index(std::string_view header) {
-  std::uint64_t out = 0;
-  const auto* end = header.data() + header.size();
-  const auto [at, ec] = std::from_chars(header.data(), end, out);
-  if (header.empty() || ec != std::errc() || at != end) return {};
-  return out;
+  return exact_number<std::uint64_t>(header);
 }
 
 Wait wait_within(Duration left) noexcept {

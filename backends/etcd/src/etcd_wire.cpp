@@ -6,6 +6,7 @@
 #include <charconv>
 
 #include "../../open_store/src/transactions.hpp"
+#include "core/numbers.hpp"
 #include "model/json_parts.hpp"
 
 namespace spilo::etcd::wire {
@@ -19,11 +20,7 @@ std::uint64_t number(const json::Value& object, std::string_view name) noexcept 
   if (const auto integer = value->as_int())
     return *integer < 0 ? 0 : static_cast<std::uint64_t>(*integer);
   const auto* text = value->as_string();
-  std::uint64_t out = 0;
-  if (text == nullptr) return 0;
-  const auto* end = text->data() + text->size();
-  const auto [at, ec] = std::from_chars(text->data(), end, out);
-  return ec == std::errc() && at == end ? out : 0;
+  return text == nullptr ? 0 : exact_number<std::uint64_t>(*text).value_or(0);
 }
 
 dcs::Version version_of(const json::Value& kv) noexcept {

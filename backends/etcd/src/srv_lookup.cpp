@@ -23,6 +23,7 @@
 #include <string_view>
 #include <utility>
 
+#include "core/numbers.hpp"
 #include "runtime/with_deadline.hpp"
 
 namespace spilo::etcd {
@@ -158,12 +159,10 @@ Async<void> wait_for(asio::any_io_executor executor, std::shared_ptr<Lookup> loo
 bool parse_name_server(std::string_view text, sockaddr_in& out) {
   const auto colon = text.rfind(':');
   if (colon == std::string_view::npos) return false;
-  std::uint16_t port = 0;
-  const auto* end = text.data() + text.size();
-  const auto [at, ec] = std::from_chars(text.data() + colon + 1, end, port);
+  const auto port = exact_number<std::uint16_t>(text.substr(colon + 1)).value_or(0);
   out.sin_family = AF_INET;
   out.sin_port = htons(port);
-  return ec == std::errc() && at == end && port != 0 &&
+  return port != 0 &&
          ::inet_pton(AF_INET, std::string(text.substr(0, colon)).c_str(), &out.sin_addr) == 1;
 }
 

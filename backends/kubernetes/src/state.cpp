@@ -5,6 +5,7 @@
 #include <charconv>
 #include <utility>
 
+#include "core/numbers.hpp"
 #include "spilo/core/json.hpp"
 
 namespace spilo::kubernetes {
@@ -23,9 +24,7 @@ const std::string& value_of(const Annotations& annotations, std::string_view nam
 }
 
 std::uint64_t number_in(std::string_view text) {
-  std::uint64_t number = 0;
-  const auto* end = text.data() + text.size();
-  return std::from_chars(text.data(), end, number).ptr == end ? number : 0;
+  return exact_number<std::uint64_t>(text).value_or(0);
 }
 
 Result<State> state_in(const Annotations& annotations) {

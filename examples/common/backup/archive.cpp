@@ -9,6 +9,7 @@
 #include <sstream>
 
 #include "common/backup/tools.hpp"
+#include "core/numbers.hpp"
 #include "spilo/core/ids.hpp"
 
 namespace appliance {
@@ -84,9 +85,7 @@ spilo::Result<std::set<std::int64_t>> directories_of(const std::string& config,
 }  // namespace
 
 Timeline timeline_of(std::string_view name) {
-  Timeline out = 0;
-  if (name.size() >= 8) std::from_chars(name.data(), name.data() + 8, out, 16);
-  return out;
+  return name.size() < 8 ? 0 : spilo::first_number<Timeline>(name.substr(0, 8), 16);
 }
 
 bool is_segment(std::string_view name) {

@@ -13,6 +13,7 @@
 
 #include "common/system/log.hpp"
 #include "common/system/process.hpp"
+#include "core/numbers.hpp"
 #include "model/spelling.hpp"
 
 namespace appliance {
@@ -48,11 +49,8 @@ struct Field {
   std::optional<int> value(std::string_view text) const {
     const auto name = std::ranges::find(names, spilo::lower_case(text));
     if (name != names.end()) return lowest + static_cast<int>(name - names.begin());
-    int out = 0;
-    const auto read = std::from_chars(text.data(), text.data() + text.size(), out);
-    if (text.empty() || read.ec != std::errc() || read.ptr != text.data() + text.size() ||
-        out < lowest || out > highest)
-      return {};
+    const auto out = spilo::exact_number<int>(text);
+    if (!out || *out < lowest || *out > highest) return {};
     return out;
   }
 
@@ -62,12 +60,8 @@ struct Field {
       auto range = next_part(text, ',');
       const bool stepped = range.contains('/');
       auto bounds = next_part(range, '/');
-      int step = 1;
-      if (stepped) {
-        const auto read = std::from_chars(range.data(), range.data() + range.size(), step);
-        if (read.ec != std::errc() || read.ptr != range.data() + range.size() || step < 1)
-          return false;
-      }
+      const int step = stepped ? spilo::exact_number<int>(range).value_or(0) : 1;
+      if (step < 1) return false;
       std::optional<int> first = lowest;
       std::optional<int> last = highest;
       if (bounds != "*") {

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "boundary.hpp"
+#include "core/numbers.hpp"
 #include "spilo/client.hpp"
 
 struct spilo_client : spilo::Client {};
@@ -68,12 +69,9 @@ inline bool option_is_on(const std::string& name, const std::string& value) {
 }
 
 inline std::chrono::seconds option_in_seconds(const std::string& name, const std::string& value) {
-  unsigned seconds = 0;
-  const auto* end = value.data() + value.size();
-  const auto read = std::from_chars(value.data(), end, seconds);
-  if (read.ec != std::errc() || read.ptr != end)
-    refuse("`" + name + "` must be a whole number of seconds");
-  return std::chrono::seconds(seconds);
+  const auto seconds = exact_number<unsigned>(value);
+  if (!seconds) refuse("`" + name + "` must be a whole number of seconds");
+  return std::chrono::seconds(*seconds);
 }
 
 // Returns false for the name of another option.

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "core/numbers.hpp"
+
 namespace spilo {
 
 std::string to_text(Lsn lsn) {
@@ -15,11 +17,7 @@ std::optional<Lsn> parse_lsn(std::string_view text) noexcept {
   const auto slash = text.find('/');
   if (slash == std::string_view::npos) return {};
   const auto half = [](std::string_view digits) -> std::optional<std::uint64_t> {
-    std::uint32_t value = 0;
-    const auto* end = digits.data() + digits.size();
-    const auto [stop, ec] = std::from_chars(digits.data(), end, value, 16);
-    if (ec != std::errc{} || stop != end) return {};
-    return value;
+    return exact_number<std::uint32_t>(digits, 16);
   };
   const auto high = half(text.substr(0, slash));
   const auto low = half(text.substr(slash + 1));

@@ -4,6 +4,7 @@
 #include <charconv>
 #include <limits>
 
+#include "core/numbers.hpp"
 #include "core/trimmed.hpp"
 #include "model/codec.hpp"
 #include "model/json_parts.hpp"
@@ -11,12 +12,7 @@
 namespace spilo::codec {
 
 inline std::optional<std::int64_t> digits(std::string_view text) {
-  text = trimmed(text, " \n");
-  std::int64_t number = 0;
-  const auto* end = text.data() + text.size();
-  const auto [stop, failure] = std::from_chars(text.data(), end, number);
-  if (failure != std::errc{} || stop != end) return {};
-  return number;
+  return exact_number<std::int64_t>(trimmed(text, " \n"));
 }
 
 // Reads a whole number, even if it was written as text. On Kubernetes all values are stored as

@@ -8,6 +8,7 @@
 #include <optional>
 #include <vector>
 
+#include "core/numbers.hpp"
 #include "model/spelling.hpp"
 
 namespace spilo {
@@ -124,10 +125,8 @@ SyncNames parse_sync_names(std::string_view text) {
     if (method != "first" && method != "any") return {};
     out.any = method == "any";
     if (list - at != 1 || !is('w')) return {};
-    const auto& number = at->text;
-    const auto read = std::from_chars(number.data(), number.data() + number.size(), out.count);
-    if (read.ec != std::errc{} || read.ptr != number.data() + number.size() || out.count < 1)
-      return {};
+    out.count = exact_number<int>(at->text).value_or(0);
+    if (out.count < 1) return {};
     at += 2;
   }
   for (;; ++at) {

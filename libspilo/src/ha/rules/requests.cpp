@@ -1,6 +1,7 @@
 // Accepts, refuses and answers operators' requests to this node.
 #include <charconv>
 
+#include "core/numbers.hpp"
 #include "rules/rules.hpp"
 #include "spilo/expected.hpp"
 
@@ -13,13 +14,9 @@ const char* verb(RequestKind kind) {
 
 // "15.4" becomes 150004, as in server_version_num.
 int server_version_number(std::string_view text) {
-  int major = 0;
-  int minor = 0;
   const auto dot = text.find('.');
-  std::from_chars(text.data(), text.data() + std::min(dot, text.size()), major);
-  if (dot != std::string_view::npos)
-    std::from_chars(text.data() + dot + 1, text.data() + text.size(), minor);
-  return major * 10000 + minor;
+  const int minor = dot == text.npos ? 0 : first_number<int>(text.substr(dot + 1));
+  return first_number<int>(text) * 10000 + minor;
 }
 
 // Whether this replica has WAL that the leader of its standby cluster has not received.

@@ -15,6 +15,7 @@
 #include "base/background.hpp"
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "core/numbers.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -278,11 +279,8 @@ Async<void> UpstreamLog::fetch_since(ha::Upstream upstream, Lsn begin) {
       if (answer.has_error()) co_return answer.error().in("the rest of the log");
       const auto hex = answer->text(0, 0);
       if (hex.size() < 2) co_return Error(errc::protocol, name + " of the source is too short");
-      for (std::size_t i = 0; i + 1 < hex.size(); i += 2) {
-        unsigned value = 0;
-        std::from_chars(hex.data() + i, hex.data() + i + 2, value, 16);
-        bytes.push_back(static_cast<char>(value));
-      }
+      for (std::size_t i = 0; i + 1 < hex.size(); i += 2)
+        bytes.push_back(static_cast<char>(first_number<unsigned>(hex.substr(i, 2), 16)));
     }
     const auto written = write_file(places_.data_dir() + "/" + name, bytes, 0600);
     if (written.has_error()) co_return written.error();
