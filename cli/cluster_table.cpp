@@ -227,7 +227,7 @@ Table members_table(const json::Value& document,
                    {"Replay LSN", "", true},
                    {"Replay Lag", "Lag", true}};
   const auto any = [&](const char* key) {
-    return std::any_of(members.begin(), members.end(), [&](const auto* member) {
+    return std::ranges::any_of(members, [&](const auto* member) {
       const auto* value = member->find(key);
       return value && !value->is_null() && *value != json::Value(false);
     });

@@ -99,8 +99,7 @@ std::size_t verb_position(const std::vector<std::string>& arguments) {
       "-c", "--config-file", "-d", "--dcs-url", "--dcs", "--node"};
   std::size_t at = 1;
   while (at < arguments.size() && arguments[at].starts_with('-'))
-    at +=
-        std::find(with_value.begin(), with_value.end(), arguments[at]) == with_value.end() ? 1 : 2;
+    at += std::ranges::contains(with_value, arguments[at]) ? 2 : 1;
   return at;
 }
 

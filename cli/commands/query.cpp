@@ -51,7 +51,7 @@ json::Value structured(const pg::Rows& rows, std::size_t row, std::size_t column
   const auto text = rows.text(row, column);
   if (rows.is_null(row, column)) return {};
   if (type == boolean_oid) return text == "t";
-  if (std::find(as_json.begin(), as_json.end(), type) == as_json.end()) return text;
+  if (!std::ranges::contains(as_json, type)) return text;
   auto value = json::parse(text);
   return value.has_value() ? std::move(*value) : json::Value(text);  // NaN is not valid JSON
 }

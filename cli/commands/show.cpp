@@ -101,8 +101,7 @@ void wait_for_change(App& app,
     changes.push_back(app.start(clusters[i].cluster().changed(pictures[i].view.index, until)));
   app.run_until(
       [&] {
-        return std::any_of(
-            changes.begin(), changes.end(), [](const auto& change) { return change->done(); });
+        return std::ranges::any_of(changes, [](const auto& change) { return change->done(); });
       },
       until);
 }

@@ -150,7 +150,7 @@ Server server_of(const Config& config, const std::string& file) {
   out.port = std::to_string(options.port);
   out.address = options.connect_address.substr(0, options.connect_address.rfind(':'));
   // pgBackRest listens on one address. Of several, the other nodes use the published one.
-  out.backup_host = !options.listen.contains(',') ? options.listen : out.address;
+  out.backup_host = options.listen.contains(',') ? out.address : options.listen;
   out.backup_port =
       static_cast<int>(number_of(backup_setting(config, "port")).value_or(out.backup_port));
   out.user = options.superuser.username;

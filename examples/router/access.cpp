@@ -42,7 +42,7 @@ std::string checked_names(const std::string& list, bool is_database) {
 std::vector<std::string> checked_networks(const std::string& text) {
   if (text == "all") return {"0.0.0.0/0", "::/0"};
 
-  const int family = !text.contains(':') ? AF_INET : AF_INET6;
+  const int family = text.contains(':') ? AF_INET6 : AF_INET;
   const unsigned width = family == AF_INET ? 32 : 128;
   const auto slash = text.find('/');
   const char* end = text.data() + text.size();

@@ -383,7 +383,7 @@ Values further_settings(const Given& given) {
 
 std::string find_pgbouncer(const std::string& name, const std::string& search_path) {
   for (const auto& directory : split(search_path + ":/usr/sbin", ":")) {
-    const auto path = !name.contains('/') ? directory + '/' + name : name;
+    const auto path = name.contains('/') ? name : directory + '/' + name;
     if (::access(path.c_str(), X_OK) == 0) return path;
   }
   fail(

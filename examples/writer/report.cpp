@@ -126,8 +126,7 @@ std::vector<Ack> read_acks(const ReportOptions& options) {
   std::ifstream in(options.file);
   for (Ack ack; in >> ack;)
     if (ack.at >= options.since_ns && ack.at <= options.until_ns) acks.push_back(ack);
-  std::stable_sort(
-      acks.begin(), acks.end(), [](const Ack& a, const Ack& b) { return a.at < b.at; });
+  std::ranges::stable_sort(acks, [](const Ack& a, const Ack& b) { return a.at < b.at; });
   return acks;
 }
 

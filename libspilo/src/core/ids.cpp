@@ -28,7 +28,7 @@ std::optional<Lsn> parse_lsn(std::string_view text) noexcept {
 bool is_valid(const SystemId& id) noexcept {
   const auto& text = id.str();
   return text.size() >= 10 &&
-         std::all_of(text.begin(), text.end(), [](char c) { return c >= '0' && c <= '9'; });
+         std::ranges::all_of(text, [](char c) { return c >= '0' && c <= '9'; });
 }
 
 }  // namespace spilo

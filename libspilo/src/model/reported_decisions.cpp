@@ -53,10 +53,9 @@ std::optional<std::vector<ReportedDecision>> parse_decisions(std::string_view bo
 }
 
 void sort_decisions(std::vector<ReportedDecision>& decisions) {
-  std::sort(
-      decisions.begin(), decisions.end(), [](const ReportedDecision& a, const ReportedDecision& b) {
-        return std::tie(a.time, a.node, a.sequence) < std::tie(b.time, b.node, b.sequence);
-      });
+  std::ranges::sort(decisions, [](const ReportedDecision& a, const ReportedDecision& b) {
+    return std::tie(a.time, a.node, a.sequence) < std::tie(b.time, b.node, b.sequence);
+  });
 }
 
 void erase_before(std::vector<ReportedDecision>& decisions, WallTime begun) {

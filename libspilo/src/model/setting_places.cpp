@@ -105,10 +105,6 @@ constexpr std::string_view parameters[] = {"archive_cleanup_command",
                                            "wal_sender_timeout",
                                            "work_mem"};
 
-bool contains(std::span<const std::string_view> names, std::string_view name) {
-  return std::ranges::contains(names, name);
-}
-
 // Returns the place where a setting belongs, as a text for an error message. `document`: where the
 // setting was found.
 std::string belongs_to(std::string_view name, Document document) {
@@ -126,8 +122,9 @@ std::string belongs_to(std::string_view name, Document document) {
   const auto top_level = [&] {
     return in_cluster ? of_node("") : fmt::format("the top level of the file, as {}", name);
   };
-  if (contains(known_tag_names(), name)) return of_node("tags.");
-  if (contains(store_sections, name) || (name == "postgresql" && !in_cluster)) return top_level();
+  if (std::ranges::contains(known_tag_names(), name)) return of_node("tags.");
+  if (std::ranges::contains(store_sections, name) || (name == "postgresql" && !in_cluster))
+    return top_level();
   if (const auto* found = std::ranges::find(node_settings, name, &NodeSetting::name);
       found != std::end(node_settings))
     return found->section.empty() ? top_level() : of_node(found->section);
@@ -136,8 +133,8 @@ std::string belongs_to(std::string_view name, Document document) {
                       : shared(name);
   if (shared_parameter(name) != nullptr)
     return shared(fmt::format("postgresql.parameters.{}", name));
-  if (contains(parameters, name)) return fmt::format("postgresql.parameters.{}", name);
-  if (name != "name" && name != "scope" && contains(postgresql_keys, name))
+  if (std::ranges::contains(parameters, name)) return fmt::format("postgresql.parameters.{}", name);
+  if (name != "name" && name != "scope" && std::ranges::contains(postgresql_keys, name))
     return fmt::format("postgresql.{}", name);
   return {};
 }

@@ -446,7 +446,7 @@ std::string weak_commit_level(const json::Value& document) {
 }  // namespace
 
 bool is_dynamic_config_key(std::string_view key) noexcept {
-  return std::find(known_keys.begin(), known_keys.end(), key) != known_keys.end();
+  return std::ranges::contains(known_keys, key);
 }
 
 std::vector<std::string> unknown_keys(const json::Value& document) {

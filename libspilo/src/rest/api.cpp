@@ -126,8 +126,7 @@ std::vector<std::string> RestApi::member_hosts() const {
   const auto status = board_.get();
   const auto add = [&out](const std::string& url) {
     auto host = host_of(url);
-    if (!host.empty() && std::find(out.begin(), out.end(), host) == out.end())
-      out.push_back(std::move(host));
+    if (!host.empty() && !std::ranges::contains(out, host)) out.push_back(std::move(host));
   };
   add(status->identity.api_url);
   // A store that was emptied or restored may not name the leader. Without a current list `failsafe`,

@@ -45,7 +45,7 @@ std::optional<Outcome> read_filters(const json::Value& document, ha::OperatorReq
     const auto* text = role->as_string();
     // Up to Patroni 3 a primary could also be called `master`. Old scripts still use this name.
     order.role = text == nullptr ? "" : *text == "master" ? "primary" : *text;
-    if (std::find(roles.begin(), roles.end(), order.role) == roles.end())
+    if (!std::ranges::contains(roles, order.role))
       return wrong_type("role", "primary, replica or standby_leader", *role);
   }
   if (const auto* version = document.find("postgres_version"); version != nullptr) {
@@ -162,7 +162,7 @@ std::optional<Outcome> read_restart(const json::Value& document,
                                                             "no_terminate",
                                                             "spare_ddl"};
   for (const auto& [key, value] : *document.as_object())
-    if (std::find(known.begin(), known.end(), key) == known.end())
+    if (!std::ranges::contains(known, key))
       return Outcome(400, fmt::format("Unknown filter for the scheduled restart: {}", key));
   auto problem = read_filters(document, order);
   if (!problem) problem = problem_of_hold(document);

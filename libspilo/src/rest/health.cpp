@@ -10,10 +10,6 @@ namespace {
 
 constexpr std::int64_t unlimited = std::numeric_limits<std::int64_t>::max();
 
-bool contains(std::string_view text, std::string_view part) noexcept {
-  return text.contains(part);
-}
-
 // Returns the highest lag that the request allows. As in Patroni, a value that can't be read means
 // that there is no limit.
 std::int64_t lag_limit(const Target& target, std::int64_t otherwise) {
@@ -109,17 +105,17 @@ struct Verdict {
 Verdict judge(const PublicStatus& status, Instant at, const Target& target) {
   const std::string_view path = target.path();
   const Roles roles = roles_of(status, at);
-  if (contains(path, "standby_leader") || contains(path, "standby-leader"))
+  if (path.contains("standby_leader") || path.contains("standby-leader"))
     return {roles.standby_leader, true};
-  if (contains(path, "leader")) return {roles.leader, true};
-  if (contains(path, "master") || contains(path, "primary") || contains(path, "read-write") ||
+  if (path.contains("leader")) return {roles.leader, true};
+  if (path.contains("master") || path.contains("primary") || path.contains("read-write") ||
       path == "/")
     return {roles.primary, true};
-  if (contains(path, "replica")) return {replica_ok(status, target)};
+  if (path.contains("replica")) return {replica_ok(status, target)};
   const bool leads = roles.primary || roles.standby_leader;
-  if (contains(path, "read-only") && !contains(path, "sync") && !contains(path, "quorum"))
+  if (path.contains("read-only") && !path.contains("sync") && !path.contains("quorum"))
     return {leads || replica_ok(status, target)};
-  if (contains(path, "health")) return {state_of(status) == "running"};
+  if (path.contains("health")) return {state_of(status) == "running"};
   if (!has_fresh_view(status, at)) return {};
   const auto sync = sync_role(status, status.identity.node);
   const bool replica = replica_ok(status, target);

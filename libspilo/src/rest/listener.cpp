@@ -121,7 +121,7 @@ Result<std::vector<asio::ip::address>> addresses_of(const asio::any_io_executor&
         fmt::format("restapi: '{}' in restapi.listen has no address: {}", text, ec.message()));
   for (const auto& entry : found) {
     const auto address = entry.endpoint().address();
-    if (std::find(out.begin(), out.end(), address) == out.end()) out.push_back(address);
+    if (!std::ranges::contains(out, address)) out.push_back(address);
   }
   return out;
 }

@@ -233,7 +233,7 @@ std::span<const Route> routes() noexcept {
 const Route* find_route(std::string_view method, std::string_view segment) noexcept {
   const bool read = is_read(method);
   if (read) method = "GET";
-  const auto* const found = std::find_if(table.begin(), table.end(), [&](const Route& route) {
+  const auto* const found = std::ranges::find_if(table, [&](const Route& route) {
     return route.method == method && route.segment == segment;
   });
   if (found != table.end()) return found;

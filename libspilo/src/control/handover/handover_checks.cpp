@@ -19,7 +19,7 @@ std::vector<std::string> candidates_of(const ClusterView& view) {
   std::vector<std::string> names;
   for (const auto& member : view.members)
     if (!is_leader(member, view) && is_eligible(member.tags)) names.push_back(member.name.str());
-  std::sort(names.begin(), names.end());
+  std::ranges::sort(names);
   return names;
 }
 
@@ -92,7 +92,7 @@ void check_candidate(Cluster& cluster, const ClusterView& view, const HandoverRe
         Reason::already_leader,
         fmt::format(
             "Member {} is already the leader of cluster {}", request.candidate, cluster.name()));
-  if (std::find(names.begin(), names.end(), request.candidate) == names.end())
+  if (!std::ranges::contains(names, request.candidate))
     throw Stop(Exit::error,
                Reason::no_candidate,
                fmt::format("Member {} does not exist in cluster {} or is tagged as nofailover",

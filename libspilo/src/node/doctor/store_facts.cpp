@@ -33,7 +33,7 @@ net::HttpClientOptions options_of(const config::TlsFiles& tls) {
 }
 
 std::string host_in_address(const std::string& address) {
-  return rest::host_of(!address.contains("://") ? "http://" + address : address);
+  return rest::host_of(address.contains("://") ? address : "http://" + address);
 }
 
 class HttpProbe final : public StoreProbe {

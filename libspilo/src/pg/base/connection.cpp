@@ -73,7 +73,7 @@ std::string one_line(const char* message) {
   for (auto at = out.find("\nLOCATION:"); at != out.npos; at = out.find("\nLOCATION:", at))
     out.erase(at, std::min(out.find('\n', at + 1), out.size()) - at);
   boost::trim_right(out);
-  std::replace(out.begin(), out.end(), '\n', ' ');
+  std::ranges::replace(out, '\n', ' ');
   return out;
 }
 
@@ -498,7 +498,7 @@ const std::string& Connection::sqlstate() const noexcept {
 }
 
 std::string sql_literal(std::string_view text) {
-  std::string out = !text.contains('\\') ? "'" : " E'";
+  std::string out = text.contains('\\') ? " E'" : "'";
   for (const char c : text) {
     if (c == '\'' || c == '\\') out += c;
     out += c;

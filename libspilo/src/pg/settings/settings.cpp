@@ -31,11 +31,6 @@ constexpr std::string_view target_advice =
     "set a recovery target in the file of a replica with the tags nofailover and nosync, which "
     "then pauses there, or in the recovery_conf of the bootstrap method that restores a backup";
 
-template <class Range>
-bool contains(const Range& range, std::string_view name) noexcept {
-  return std::find(range.begin(), range.end(), name) != range.end();
-}
-
 // The server's parameters, merged from the store and the local file. Recovery settings and
 // protected parameters are in separate maps.
 struct Layers {
@@ -83,7 +78,7 @@ void add_layer(Layers& into, const Layer& layer, std::vector<std::string>& warni
     } else if (const auto* own = node_parameter(name);
                own != nullptr && !(layer.local && own->counts_in_file)) {
       drop(own->instead);
-    } else if (contains(gone_recovery_parameters, name)) {
+    } else if (std::ranges::contains(gone_recovery_parameters, name)) {
       drop("PostgreSQL 12 and later do not know it");
     } else if (name.starts_with("recovery_target")) {
       if (!into.target.contains(name)) drop(target_advice);
@@ -97,7 +92,7 @@ void add_layer(Layers& into, const Layer& layer, std::vector<std::string>& warni
     } else if (const auto text = parameter_text(value)) {
       auto& values = is_recovery_parameter(name) ? into.recovery : into.plain;
       const auto before = values.find(name);
-      if (layer.local && !contains(into.own, name) && before != values.end() &&
+      if (layer.local && !std::ranges::contains(into.own, name) && before != values.end() &&
           before->second != *text)
         warnings.push_back(
             fmt::format("postgresql.parameters.{} of the dynamic configuration is not used: the "
@@ -167,7 +162,7 @@ void set_parameters(Settings& out, const PgOptions& options, Layers& layers, int
   }
   for (const auto& [name, value] : layers.plain) out.parameters.emplace_back(name, value);
   if (major >= 13) fix_wal_keep(out, layers);
-  std::sort(out.parameters.begin(), out.parameters.end());
+  std::ranges::sort(out.parameters);
   out.own = std::move(layers.own);
   out.own_hba_file = layers.plain.contains("hba_file");
   out.own_ident_file = layers.plain.contains("ident_file");
