@@ -16,6 +16,7 @@
 
 #include "front/environment.hpp"
 #include "os/file_descriptor.hpp"
+#include "os/pidfd.hpp"
 #include "os/spawn.hpp"
 
 namespace appliance {
@@ -65,7 +66,7 @@ pid_t start_process(const Words& command, const Launch& how) {
 
 std::optional<int> wait_for(pid_t child, milliseconds longest) {
   const auto deadline = Clock::now() + longest;
-  const spilo::FileDescriptor process(static_cast<int>(::syscall(SYS_pidfd_open, child, 0)));
+  const spilo::FileDescriptor process(spilo::open_pidfd(child));
   pollfd end{process.get(), POLLIN, 0};
   for (;;) {
     int status = 0;

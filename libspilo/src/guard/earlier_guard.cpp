@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "link.hpp"
+#include "os/pidfd.hpp"
 
 namespace spilo {
 
@@ -32,7 +33,7 @@ struct EarlierGuard::Impl : std::enable_shared_from_this<EarlierGuard::Impl> {
   GuardDuty duty() const noexcept {
     if (link.page == nullptr) return {};
     // A guard stores deadline_passed before it ends the server, and owner_leaving after that.
-    const bool interrupted = guard::has_ended(link.process) &&
+    const bool interrupted = has_ended(link.process.get()) &&
                              link.page->deadline_ns.load() == guard::deadline_passed &&
                              link.page->owner.load() != guard::owner_leaving;
     const auto deadline =
@@ -48,7 +49,7 @@ struct EarlierGuard::Impl : std::enable_shared_from_this<EarlierGuard::Impl> {
     if (left <= Duration{}) return end_server();
     timer.expires_after(std::min<Duration>(left, 1s));  // to repeat a failed start of a guard
     timer.async_wait(then_check());
-    if (guard::has_ended(link.process)) replace();
+    if (has_ended(link.process.get())) replace();
   }
 
   // The new guard has no owner, so it exits once it has ended the server.

@@ -17,6 +17,8 @@
 #include <ctime>
 #include <utility>
 
+#include "os/pidfd.hpp"
+
 namespace spilo::guard {
 namespace {
 
@@ -94,10 +96,6 @@ bool runs_postgres(int pid) noexcept {
          (std::strncmp(name, "postgres", 8) == 0 || std::strncmp(name, "postmaster", 10) == 0);
 }
 
-int pidfd_open(int pid) noexcept {
-  return static_cast<int>(::syscall(SYS_pidfd_open, pid, 0));
-}
-
 // True if the process was killed, but waits for a disk that does not answer. The kernel ends it when
 // the wait is over, before it runs any more code of its own.
 bool is_doomed(int pid) noexcept {
@@ -123,7 +121,7 @@ Signalled signal_verified(
     int signal, int pid, const DirectoryId& id, int& last_fd, int& error) noexcept {
   if (!is_server_process(pid, id)) return Signalled::not_a_server;
   if (is_doomed(pid)) return Signalled::doomed;
-  const int fd = pidfd_open(pid);
+  const int fd = open_pidfd(pid);
   if (fd < 0 && errno == ESRCH) return Signalled::not_a_server;  // ended in the meantime
   // On old kernels without pidfd_open, or without a free descriptor, signal the process by its id.
   const bool by_number = fd < 0;
@@ -364,11 +362,11 @@ bool owns_memory_of(int pid, const DirectoryId& id) noexcept {
 // belong to another crashed server of this user. Ending it does no harm: that server can't start while
 // the process lives.
 bool is_orphan_of(int pid, int parent, const DirectoryId& id) noexcept {
-  const auto has_ended = [](int other) {
+  const auto is_gone = [](int other) {
     const auto [state, its_parent] = status_of(other);
     return state == 'Z' || !can_act(other) || !runs_postgres(other);
   };
-  if (!has_ended(parent) || !has_memory_creator(id, has_ended)) return false;
+  if (!is_gone(parent) || !has_memory_creator(id, is_gone)) return false;
   // Only the children of a postmaster have such a title.
   char title[16];
   return read_small(ProcPath(pid, "cmdline").text, title, sizeof title) > 0 &&

@@ -13,6 +13,7 @@
 #include <cstring>
 
 #include "os/forks.hpp"
+#include "os/pidfd.hpp"
 #include "os/spawn.hpp"
 
 namespace spilo::guard {
@@ -47,7 +48,7 @@ Result<void> run_program(const std::string& program,
   const auto [pid, failed] = spawn(std::move(order));
   if (failed != 0)
     return Error(errc::command_failed, fmt::format("{}: {}", command, std::strerror(failed)));
-  const FileDescriptor process = open_pidfd(pid);
+  const FileDescriptor process(open_pidfd(pid));
   if (!process && errno == ESRCH) return {};  // the application has reaped it already
   const auto watched = process ? Result<void>() : system_error(command + ": pidfd_open");
   pollfd ended{process.get(), POLLIN, 0};
@@ -120,7 +121,7 @@ Result<Link> launch(const GuardOptions& options,
     return started.error();
   }
   next.pid = page.guard_pid.load();
-  next.process = open_pidfd(next.pid);
+  next.process.reset(open_pidfd(next.pid));
   if (!next.process)
     return system_error(fmt::format("guard of {}: it died at once", options.data_dir));
   return next;

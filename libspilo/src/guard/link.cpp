@@ -12,6 +12,7 @@
 #include <optional>
 
 #include "guard/end_server.hpp"
+#include "os/pidfd.hpp"
 #include "os/read_file.hpp"
 #include "other_view.hpp"
 
@@ -51,7 +52,7 @@ std::optional<Link> look_at(int pid, const std::string& data_dir) {
   const std::string guarded = arguments->c_str() + first + 1;
   Link link;
   link.pid = pid;
-  link.process = open_pidfd(pid);
+  link.process.reset(open_pidfd(pid));
   const std::string path = folder + fmt::format("fd/{}", page_fd);
   const FileDescriptor memory(::open(path.c_str(), O_RDWR | O_CLOEXEC));
   struct stat info {};
@@ -62,7 +63,7 @@ std::optional<Link> look_at(int pid, const std::string& data_dir) {
     return ours ? std::optional(std::move(link)) : std::nullopt;
   }
   if (!memory || ::fstat(memory.get(), &info) != 0 || info.st_uid != ::geteuid() ||
-      info.st_size != static_cast<off_t>(page_bytes) || has_ended(link.process) ||
+      info.st_size != static_cast<off_t>(page_bytes) || has_ended(link.process.get()) ||
       !guards_here(folder, guarded, data_dir))
     return std::nullopt;
   link.page = map_page(memory.get());
@@ -80,15 +81,6 @@ void Link::on_end(boost::asio::posix::stream_descriptor& watcher,
   if (copy < 0) return;
   watcher.assign(copy, ignored);
   watcher.async_wait(boost::asio::posix::stream_descriptor::wait_read, std::move(handler));
-}
-
-FileDescriptor open_pidfd(int pid) noexcept {
-  return FileDescriptor(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
-}
-
-bool has_ended(const FileDescriptor& pidfd) noexcept {
-  pollfd fd{pidfd.get(), POLLIN, 0};
-  return !pidfd || ::poll(&fd, 1, 0) != 0;
 }
 
 GuardPage* map_page(int fd) noexcept {

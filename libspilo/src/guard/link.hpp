@@ -56,8 +56,6 @@ struct Link {
   }
 };
 
-FileDescriptor open_pidfd(int pid) noexcept;
-bool has_ended(const FileDescriptor& pidfd) noexcept;
 // Null: the page can't be mapped, and errno has the reason.
 GuardPage* map_page(int fd) noexcept;
 // Returns the guards of this data directory. A link has no page if this agent may not open it.

@@ -15,20 +15,19 @@
 
 #include "guard/end_server.hpp"
 #include "launch.hpp"
+#include "os/pidfd.hpp"
 
 namespace spilo {
 namespace {
 
-using guard::has_ended;
 using guard::Link;
-using guard::open_pidfd;
 
 void send_signal(const FileDescriptor& pidfd, int signal) noexcept {
   ::syscall(SYS_pidfd_send_signal, pidfd.get(), signal, nullptr, 0);
 }
 
 bool process_runs(int pid) noexcept {
-  return pid > 0 && !has_ended(open_pidfd(pid));
+  return pid > 0 && !has_ended(FileDescriptor(open_pidfd(pid)).get());
 }
 
 std::string protection_of(const Link& link) {
@@ -51,7 +50,8 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   }
 
   bool alive() const noexcept {
-    return link.page != nullptr && link.page->owner.load() == owner && !has_ended(link.process);
+    return link.page != nullptr && link.page->owner.load() == owner &&
+           !has_ended(link.process.get());
   }
 
   std::int64_t stored_deadline() const noexcept {

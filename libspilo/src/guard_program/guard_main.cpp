@@ -31,6 +31,7 @@
 
 #include "guard/end_server.hpp"
 #include "guard/guard_page.hpp"
+#include "os/pidfd.hpp"
 
 namespace {
 
@@ -117,7 +118,7 @@ void follow_owner(Guard& guard) noexcept {
   guard.agent = owner;
   const int pid = owner_pid(owner);
   if (pid == 0) return;
-  guard.agent_fd = static_cast<int>(::syscall(SYS_pidfd_open, pid, 0));
+  guard.agent_fd = spilo::open_pidfd(pid);
 }
 
 // Records the death of the agent in the page, so that the next agent can adopt this guard.

@@ -8,6 +8,7 @@
 #include <cstring>
 
 #include "file_descriptor.hpp"
+#include "os/pidfd.hpp"
 
 namespace spilo {
 namespace {
@@ -27,7 +28,7 @@ std::string problem_of_failed_call(const char* name) {
 }  // namespace
 
 std::string kernel_problem() {
-  const FileDescriptor self(static_cast<int>(::syscall(SYS_pidfd_open, ::getpid(), 0)));
+  const FileDescriptor self(open_pidfd(::getpid()));
   if (!self) return problem_of_failed_call("pidfd_open");
   if (::syscall(SYS_pidfd_send_signal, self.get(), 0, nullptr, 0) != 0)
     return problem_of_failed_call("pidfd_send_signal");

@@ -28,6 +28,7 @@
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
 #include "os/host_programs.hpp"
+#include "os/pidfd.hpp"
 #include "os/spawn.hpp"
 
 namespace spilo::pg {
@@ -267,15 +268,6 @@ std::string script_hint(const Command& command) {
   const auto words = by_shell ? command_words(argv[2]) : argv;
   if (!words || words->empty()) return {};
   return script_problem(find_executable(words->front(), own_search_path()), by_shell);
-}
-
-int open_pidfd(pid_t pid) noexcept {
-  return static_cast<int>(::syscall(SYS_pidfd_open, pid, 0));
-}
-
-bool has_ended(int pidfd) noexcept {
-  pollfd entry{pidfd, POLLIN, 0};
-  return pidfd < 0 || ::poll(&entry, 1, 0) > 0;
 }
 
 Effort effort_of(pid_t leader) {

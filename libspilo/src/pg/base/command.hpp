@@ -69,13 +69,6 @@ class Outcome {
 //   command_failed   the program could not be started; the text has the reason
 Result<pid_t> start_program(const Command& command, int output, int lock = -1);
 
-// Returns a descriptor that becomes readable when the process ends; -1 if the process has already
-// gone.
-int open_pidfd(pid_t pid) noexcept;
-// True if the process of `pidfd` has ended. Call this after every wait for the descriptor. The wait
-// can also complete because of an earlier, closed descriptor that had the same number.
-bool has_ended(int pidfd) noexcept;
-
 // Shows whether a program from start_program() is still busy or hangs. The sums include all
 // processes that the program has started, because it might only be a wrapper script.
 struct Effort {

@@ -3,6 +3,7 @@
 #include <boost/asio/post.hpp>
 #include <cerrno>
 
+#include "os/pidfd.hpp"
 #include "pg/base/command.hpp"
 
 namespace spilo::pg {

@@ -26,6 +26,7 @@
 #include "core/numbers.hpp"
 #include "datadir/server_lock.hpp"
 #include "guard/end_server.hpp"
+#include "os/pidfd.hpp"
 #include "pg/datadir/control_file.hpp"
 
 namespace spilo::pg {
