@@ -106,6 +106,15 @@ TEST_CASE("new cluster: commits wait from the public start, unless the user has 
   SUBCASE("with an empty value") {
     node.options.parameters = json::Value::object().set("synchronous_standby_names", later);
   }
+  SUBCASE("with an empty value from ALTER SYSTEM") {
+    node.options.post_bootstrap =
+        fmt::format(R"({}/psql -wX -c "ALTER SYSTEM SET synchronous_standby_names = ''" -d)",
+                    programs_directory());
+  }
+  SUBCASE("with an empty value in the user's file") {
+    node.options.custom_conf = bench.directory / "own.conf";
+    write_text(node.options.custom_conf, "synchronous_standby_names = ''\n");
+  }
   SUBCASE("with own names") {
     first = later = "mine";
     node.options.parameters = json::Value::object().set("synchronous_standby_names", later);

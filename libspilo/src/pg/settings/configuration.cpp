@@ -64,6 +64,11 @@ bool includes_sync_names(const ConfLines& file) {
   });
 }
 
+void put_sync_names(Settings& settings, const SyncNames& names) {
+  drop_parameter(settings, sync_parameter);
+  settings.parameters.emplace_back(sync_parameter, to_text(names));
+}
+
 // Admits the agent's accounts, but only from this machine: other machines need a rule of the user.
 // The method md5 also accepts SCRAM passwords.
 std::string first_hba(const PgOptions& options) {
@@ -238,12 +243,14 @@ std::string Configuration::guarded_restore_command(std::string value,
 }
 
 // Adds postgresql.auto.conf without the settings that the agent must control, if it has any of them.
-void Configuration::add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode) const {
+void Configuration::add_cleaned_auto_conf(std::vector<NewFile>& out,
+                                          mode_t mode,
+                                          bool sets_sync_names) const {
   const auto auto_conf = places_.data_dir() + "/postgresql.auto.conf";
   auto present = read_file(auto_conf);
   if (present.has_error() || keeps_recovery_conf_) return;
   // An included file can override the agent's value. So replace the include lines with the included settings, as ALTER SYSTEM does.
-  const auto all = dynamic_.synchronous_mode ? read_conf_lines(auto_conf) : ConfLines{};
+  const auto all = sets_sync_names ? read_conf_lines(auto_conf) : ConfLines{};
   if (all.complete && includes_sync_names(all)) {
     log_.warning(
         "{} includes a file that sets {}: copying the included settings into this file, without "
@@ -254,8 +261,8 @@ void Configuration::add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode
     for (const auto& line : all.lines) *present += line.text + '\n';
   }
   const bool keeps_target = target_.applies_from_auto_conf();
-  auto cleaned = without_recovery_parameters(
-      *present, dynamic_.synchronous_mode ? sync_parameter : "", keeps_target);
+  auto cleaned =
+      without_recovery_parameters(*present, sets_sync_names ? sync_parameter : "", keeps_target);
   if (sets_awaited_slots())
     cleaned = without_recovery_parameters(cleaned, awaited_parameter, keeps_target);
   if (cleaned.size() < present->size()) out.push_back({auto_conf, cleaned, mode});
@@ -312,16 +319,13 @@ Result<std::vector<NewFile>> Configuration::files_for(
                                                      : options_.custom_conf;
   auto used = settings_;
   add_consumer_parameters(used, included);
-  if (first_wait_)
-    std::erase(used.parameters, std::pair<std::string, std::string>(sync_parameter, ""));
+  const bool waits_first = first_wait_ && own_sync_names(included).empty();
+  if (waits_first) put_sync_names(used, sync_names_);
   if (keeps_recovery_conf_) used.recovery.clear();
   for (auto& [name, value] : used.recovery)
     if (following && name == "restore_command" && !value.empty())
       value = guarded_restore_command(value, *following);
   auto text = render_postgresql_conf(used, included, following, hba, ident);
-  // This line comes first, so that each other value overrides it.
-  if (first_wait_)
-    text.insert(written_by_agent.size(), conf_line(sync_parameter, to_text(sync_names_)));
   // These lines come last: PostgreSQL refuses an empty target after another one that is set.
   if (following)
     for (const auto& [name, value] : target_.for_file()) text += conf_line(name, value);
@@ -354,7 +358,7 @@ Result<std::vector<NewFile>> Configuration::files_for(
     if (!settings_.pg_ident.empty() || !exists(ident))
       replace("pg_ident", ident, settings_.pg_ident);
   }
-  add_cleaned_auto_conf(out, mode);
+  add_cleaned_auto_conf(out, mode, dynamic_.synchronous_mode || waits_first);
   if (!dynamic_.document.is_null() && !planned_)
     out.push_back({dynamic_config_path(), json::dump(dynamic_.document), 0600});
   return out;
@@ -561,8 +565,21 @@ void Configuration::place_sync_names() {
   // has not reported them yet, or refuses to, they are read from the file.
   if (!sync_names_known_ && postmaster_.live())
     sync_names_ = parse_sync_names(value_in_file(path(), sync_parameter));
-  drop_parameter(settings_, sync_parameter);
-  settings_.parameters.emplace_back(sync_parameter, to_text(sync_names_));
+  put_sync_names(settings_, sync_names_);
+}
+
+// Returns the synchronous_standby_names that the server would have without the agent's value.
+// `included`: the user's file.
+std::string Configuration::own_sync_names(const std::string& included) const {
+  std::string out;
+  const auto read = [&out](const std::filesystem::path& file) {
+    for (const auto& line : read_conf_lines(file).lines)
+      if (line.name == sync_parameter) out = line.value;
+  };
+  read(std::filesystem::path(config_dir_) / included);
+  if (const auto* configured = settings_.parameter(sync_parameter)) out = *configured;
+  read(places_.data_dir() + "/postgresql.auto.conf");
+  return out;
 }
 
 void Configuration::use_sync_names(SyncNames names) {

@@ -133,13 +133,14 @@ class Configuration : Part {
 
  private:
   void place_sync_names();
+  std::string own_sync_names(const std::string& included) const;
   bool sets_awaited_slots() const;
   void add_consumer_parameters(Settings& used, const std::string& included) const;
   Async<void> leave_out_refused(TimePoint deadline);
   void tell_refused(const std::string& lines);
   Result<std::vector<NewFile>> files_for(const std::optional<Following>& following) const;
   std::string guarded_restore_command(std::string value, const Following& following) const;
-  void add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode) const;
+  void add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode, bool sets_sync_names) const;
   Result<void> add_base_file(std::vector<NewFile>& out, mode_t mode) const;
   Result<void> add_missing_hba(std::vector<NewFile>& out, mode_t mode) const;
   Async<void> save_judged(NewFile file);
