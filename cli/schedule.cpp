@@ -1,7 +1,5 @@
 #include "cli/schedule.hpp"
 
-#include <fmt/format.h>
-
 #include <array>
 #include <ctime>
 #include <string>

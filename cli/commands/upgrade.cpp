@@ -1,8 +1,6 @@
 // The command `upgrade`: moves the cluster to another major version of PostgreSQL.
 #include <fmt/format.h>
 
-#include <charconv>
-
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 #include "control/administer/major_upgrade.hpp"

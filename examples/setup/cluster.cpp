@@ -1,7 +1,6 @@
 #include "setup/cluster.hpp"
 
 #include <algorithm>
-#include <charconv>
 #include <set>
 
 #include "core/numbers.hpp"

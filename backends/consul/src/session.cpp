@@ -5,7 +5,6 @@
 #include <optional>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "runtime/with_deadline.hpp"
 #include "store_impl.hpp"

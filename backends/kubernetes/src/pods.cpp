@@ -1,6 +1,5 @@
 // Reads the Pods of a cluster, and finds the members that run Patroni.
 #include <algorithm>
-#include <utility>
 
 #include "model/codec.hpp"
 #include "model/keys.hpp"

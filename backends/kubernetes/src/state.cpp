@@ -2,9 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <charconv>
-#include <utility>
-
 #include "core/numbers.hpp"
 #include "spilo/core/json.hpp"
 

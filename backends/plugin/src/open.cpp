@@ -1,5 +1,4 @@
 // Opens the store of a plug-in, and asks a plug-in about its settings.
-#include <algorithm>
 #include <utility>
 
 #include "../../open_store/src/cluster_names.hpp"

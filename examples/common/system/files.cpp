@@ -1,8 +1,5 @@
 #include "common/system/files.hpp"
 
-#include <unistd.h>
-
-#include <cerrno>
 #include <charconv>
 #include <cstdio>
 #include <fstream>

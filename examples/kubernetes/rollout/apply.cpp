@@ -1,5 +1,4 @@
 // The command `apply`. Client::rolling_restart() decides the order, and this file replaces the Pods.
-#include <algorithm>
 #include <exception>
 #include <vector>
 

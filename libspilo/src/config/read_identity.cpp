@@ -2,13 +2,11 @@
 
 #include <algorithm>
 
-#include "address.hpp"
 #include "config/node_options.hpp"
 #include "model/codec.hpp"
 #include "model/dynamic_config.hpp"
 #include "model/known_tags.hpp"
 #include "model/replication_defaults.hpp"
-#include "model/setting_places.hpp"
 #include "model/spelling.hpp"
 #include "model/zone_name.hpp"
 #include "own_tags.hpp"

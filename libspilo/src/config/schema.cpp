@@ -3,11 +3,9 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <filesystem>
 #include <span>
 
-#include "address.hpp"
 #include "core/comma_list.hpp"
 #include "model/dynamic_config.hpp"
 #include "model/postgresql_keys.hpp"

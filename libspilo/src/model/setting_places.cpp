@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <span>
 
 #include "known_tags.hpp"
 #include "model/dynamic_config.hpp"

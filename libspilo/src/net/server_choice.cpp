@@ -1,7 +1,5 @@
 #include "net/server_choice.hpp"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <boost/url/encode.hpp>
 #include <boost/url/rfc/unreserved_chars.hpp>

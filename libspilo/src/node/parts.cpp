@@ -1,9 +1,5 @@
 #include "parts.hpp"
 
-#include <fmt/format.h>
-
-#include <utility>
-
 #include "config/node_options.hpp"
 
 namespace spilo::node {

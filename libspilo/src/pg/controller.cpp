@@ -1,11 +1,8 @@
 #include "pg/controller.hpp"
 
-#include <fmt/format.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <boost/asio/this_coro.hpp>
-#include <charconv>
 #include <utility>
 
 #include "datadir/cluster_memory.hpp"

@@ -1,7 +1,5 @@
 #include "rest/status_json.hpp"
 
-#include <algorithm>
-
 #include "model/cluster_document.hpp"
 #include "model/codec.hpp"
 #include "model/fitness.hpp"

@@ -1,7 +1,5 @@
 #include "upgrade_requests.hpp"
 
-#include <fmt/format.h>
-
 #include <boost/asio/this_coro.hpp>
 #include <utility>
 

@@ -1,6 +1,5 @@
 #include "runtime/status_board.hpp"
 
-#include <algorithm>
 #include <utility>
 
 #include "core/assert.hpp"

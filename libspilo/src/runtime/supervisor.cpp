@@ -1,7 +1,5 @@
 #include "runtime/supervisor.hpp"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <boost/asio/associated_cancellation_slot.hpp>
 #include <boost/asio/post.hpp>

@@ -1,6 +1,5 @@
 #include "spilo/runtime/system_clock.hpp"
 
-#include <fmt/format.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
 

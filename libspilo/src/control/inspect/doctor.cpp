@@ -11,7 +11,6 @@
 #include "model/codec.hpp"
 #include "model/logical_consumers.hpp"
 #include "model/silence_timeout.hpp"
-#include "model/spelling.hpp"
 #include "model/unknown_keys.hpp"
 #include "model/upgrade.hpp"
 

@@ -1,5 +1,4 @@
 // Accepts, refuses and answers operators' requests to this node.
-#include <charconv>
 
 #include "core/numbers.hpp"
 #include "rules/rules.hpp"

@@ -4,7 +4,6 @@
 namespace spilo::node {
 
 using namespace std::chrono_literals;
-using upgrade::Phase;
 
 namespace {
 

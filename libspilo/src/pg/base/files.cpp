@@ -9,7 +9,6 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
-#include <set>
 
 #include "guard/end_server.hpp"
 #include "os/file_descriptor.hpp"

@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <boost/asio/this_coro.hpp>
-#include <cerrno>
 #include <cstring>
 #include <filesystem>
 #include <future>

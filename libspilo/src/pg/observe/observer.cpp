@@ -1,13 +1,11 @@
 #include "observe/observer.hpp"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 
-#include "base/files.hpp"
 #include "guard/end_server.hpp"
 #include "model/codec.hpp"
 #include "os/read_file.hpp"

@@ -1,6 +1,5 @@
 // Queries the state of the running server.
 #include <fmt/format.h>
-#include <sys/stat.h>
 
 #include <algorithm>
 #include <filesystem>

@@ -6,7 +6,6 @@
 
 #include "base/warn_of.hpp"
 #include "impl.hpp"
-#include "wal/restore_calls.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

@@ -17,7 +17,6 @@
 #include "rejoin/kept_copies.hpp"
 
 namespace spilo::pg {
-using namespace std::chrono_literals;
 
 namespace {
 

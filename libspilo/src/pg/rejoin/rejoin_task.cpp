@@ -1,7 +1,5 @@
 #include "rejoin/rejoin_task.hpp"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 
 #include "base/answer_due.hpp"

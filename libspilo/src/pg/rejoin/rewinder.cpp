@@ -9,7 +9,6 @@
 #include <utility>
 
 #include "base/answer_due.hpp"
-#include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
 #include "copy/copier.hpp"

@@ -2,7 +2,6 @@
 // must be stopped. Mends what can be mended without a stop.
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <csignal>
 
 #include "base/answer_due.hpp"

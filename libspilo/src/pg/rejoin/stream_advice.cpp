@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-
 #include "copy/copier.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "wal/wal_files.hpp"

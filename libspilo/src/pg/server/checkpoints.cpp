@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <utility>
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

@@ -1,14 +1,8 @@
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
-#include <cerrno>
-#include <charconv>
 #include <csignal>
-#include <cstring>
-#include <filesystem>
 
 #include "base/warn_of.hpp"
 #include "datadir/cluster_memory.hpp"

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "base/conninfo.hpp"
-#include "base/files.hpp"
 #include "base/probe.hpp"
 #include "model/session_timeouts.hpp"
 #include "settings/settings.hpp"

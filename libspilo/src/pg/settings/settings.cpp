@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <array>
 #include <boost/algorithm/string/replace.hpp>
-#include <cctype>
 #include <map>
 
 #include "base/conninfo.hpp"

@@ -3,14 +3,9 @@
 // and then advances its own copy of the slot.
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <sys/stat.h>
 
 #include <algorithm>
 #include <cerrno>
-#include <cstdlib>
-#include <cstring>
-#include <filesystem>
-#include <iterator>
 #include <map>
 #include <set>
 #include <tuple>

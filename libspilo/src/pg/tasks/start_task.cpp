@@ -8,7 +8,6 @@
 #include "impl.hpp"
 #include "wal/log_end.hpp"
 #include "wal/restore_calls.hpp"
-#include "wal/wal_files.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

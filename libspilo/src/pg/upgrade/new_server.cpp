@@ -10,7 +10,6 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "base/background.hpp"
 #include "base/files.hpp"
 #include "base/long_disk_work.hpp"
 #include "base/programs.hpp"

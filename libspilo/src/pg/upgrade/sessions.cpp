@@ -1,6 +1,5 @@
 #include "upgrade/sessions.hpp"
 
-#include "base/background.hpp"
 #include "base/conninfo.hpp"
 #include "model/session_timeouts.hpp"
 #include "server/local_session.hpp"

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <boost/algorithm/hex.hpp>
-#include <charconv>
 #include <chrono>
 #include <cstring>
 #include <fstream>
@@ -13,7 +12,6 @@
 
 #include "base/answer_due.hpp"
 #include "base/background.hpp"
-#include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "core/numbers.hpp"
 #include "wal/wal_files.hpp"

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <chrono>
 #include <string_view>
-#include <vector>
 
 #include "base/background.hpp"
 #include "base/files.hpp"

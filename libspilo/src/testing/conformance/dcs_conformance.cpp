@@ -5,7 +5,6 @@
 #include <boost/asio/use_awaitable.hpp>
 #include <exception>
 
-#include "core/assert.hpp"
 #include "dcs_conformance_bench.hpp"
 #include "runtime/with_deadline.hpp"
 

@@ -13,7 +13,6 @@
 namespace spilo::testing {
 namespace {
 
-using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 // Gives the first node a database that has run without agents, and lets this node lead. The database

@@ -1,7 +1,5 @@
 #include "testing/world/sim_guard.hpp"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <boost/asio/post.hpp>
 

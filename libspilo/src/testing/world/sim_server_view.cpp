@@ -1,8 +1,6 @@
 // The state of a simulated server, as its agent and the other hosts see it.
 #include <fmt/format.h>
 
-#include <algorithm>
-
 #include "model/codec.hpp"
 #include "sim_logs.hpp"
 #include "testing/world/sim_server.hpp"
