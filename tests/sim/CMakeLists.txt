@@ -1,5 +1,11 @@
+# The random schedules. They are optimised like the simulator, because they run for many seeds.
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/schedules/*.cpp)
+add_library(spilo_schedules STATIC ${sources})
+target_link_libraries(spilo_schedules PUBLIC spilo_testing PRIVATE spilo_warnings spilo_sanitizers)
+spilo_precompiled(spilo_schedules product)
+
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_test.cpp)
-spilo_test(sim_tests BY_FILE SOURCES ${sources} LIBS spilo_testing LABELS sim sanitized TIMEOUT 600 COST 40)
+spilo_test(sim_tests BY_FILE SOURCES ${sources} LIBS spilo_schedules LABELS sim sanitized TIMEOUT 600 COST 40)
 target_compile_definitions(sim_tests PRIVATE SPILO_TRANSCRIPTS="${CMAKE_CURRENT_SOURCE_DIR}/transcripts")
 # Every run has these tests without a sanitizer. With one, each of them takes minutes.
 if(SPILO_SANITIZE)
@@ -21,7 +27,7 @@ spilo_test(sim_forecast SOURCES forecast/forecast_test.cpp LIBS spilo_testing sp
 # spilo-sim simulates clusters with random faults; see --help.
 find_package(CLI11 REQUIRED)
 add_executable(spilo-sim spilo_sim_main.cpp)
-target_link_libraries(spilo-sim PRIVATE spilo_testing CLI11::CLI11 spilo_warnings spilo_sanitizers)
+target_link_libraries(spilo-sim PRIVATE spilo_schedules CLI11::CLI11 spilo_warnings spilo_sanitizers)
 
 # spilo_seeds(NAME FIRST ALL [OPTION…]): simulates the seeds 1 to FIRST in every run, and the others up to ALL in the test NAME_long.
 function(spilo_seeds name first all)

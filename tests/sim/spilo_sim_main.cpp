@@ -16,9 +16,9 @@
 #include <thread>
 #include <vector>
 
-#include "testing/schedules/fence_schedule.hpp"
-#include "testing/schedules/sim_swarm.hpp"
-#include "testing/schedules/zone_schedule.hpp"
+#include "schedules/fence_schedule.hpp"
+#include "schedules/sim_swarm.hpp"
+#include "schedules/zone_schedule.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;

@@ -1,8 +1,8 @@
 // Simulates whole clusters with random faults.
 #include <doctest/doctest.h>
 
+#include "schedules/sim_swarm.hpp"
 #include "support/effort.hpp"
-#include "testing/schedules/sim_swarm.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;

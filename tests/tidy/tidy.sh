@@ -49,7 +49,7 @@ rule "runtime knows the machine only through ports" 'include "os/' "${runtime[@]
 rule "a private header is included by its path below libspilo/src" 'include "\.\./(.*libspilo/src/)' "${all[@]}"
 rule "the library includes nothing of spiloctl" 'include "cli/' "${library[@]}"
 rule "the library includes no adapter" 'include "(etcd|sqlite|zookeeper|consul|kubernetes)/' "${core[@]}"
-rule "no product includes the test doubles" 'include "(spilo/testing/sim_|testing/(world|checkers|schedules)/)' "${installed[@]}"
+rule "no product includes the test doubles" 'include "(spilo/testing/sim_|testing/(world|checkers)/)' "${installed[@]}"
 rule "no public header shows Beast, Boost.JSON, libpq, SQLite, yaml-cpp, OpenSSL or ZooKeeper" \
   'include <(boost/(beast|json)|libpq|sqlite3|yaml-cpp|openssl|zookeeper)' "${public[@]}"
 rule "an installed header includes no private one" '#include "([^s]|s[^p])' "${public[@]}"

@@ -1,4 +1,4 @@
-#include "testing/schedules/sim_swarm.hpp"
+#include "sim_swarm.hpp"
 
 #include <fmt/format.h>
 

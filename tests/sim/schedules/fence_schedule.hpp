@@ -6,7 +6,7 @@
 #include <map>
 #include <set>
 
-#include "testing/schedules/sim_swarm.hpp"
+#include "sim_swarm.hpp"
 
 namespace spilo::testing {
 

@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "testing/schedules/sim_swarm.hpp"
+#include "sim_swarm.hpp"
 
 namespace spilo::testing {
 namespace {

@@ -8,8 +8,8 @@
 #include <utility>
 #include <vector>
 
+#include "sim_swarm.hpp"
 #include "spilo/core/json.hpp"
-#include "testing/schedules/sim_swarm.hpp"
 
 namespace spilo::testing {
 
