@@ -27,9 +27,9 @@ function(spilo_test name)
       get_filename_component(file ${source} NAME)
       string(REGEX REPLACE "_test\\.cpp$" "" part ${file})
       add_test(NAME ${name}_${part} COMMAND ${name} --source-file=*/${file} ${ARG_ARGS})
-      # A doctest program is successful even if its filter matches no test case, so let the test fail then. Conformance tests are an exception,
+      # A doctest program is successful even if its filter matches no test case, so let the test fail then. The tests of stores are an exception,
       # because they skip all cases if their server is not installed.
-      if(NOT "conformance" IN_LIST ARG_LABELS)
+      if(NOT ARG_LABELS MATCHES "conformance|adapter")
         set_tests_properties(${name}_${part} PROPERTIES FAIL_REGULAR_EXPRESSION "test cases: +0 ")
       endif()
       list(APPEND tests ${name}_${part})

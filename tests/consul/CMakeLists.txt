@@ -3,4 +3,4 @@
 spilo_test(consul_tests
            SOURCES consul_store_test.cpp consul_nodes_test.cpp consul_watch_test.cpp consul_access_test.cpp consul_cluster_test.cpp
            consul_service_test.cpp
-           LIBS spilo_consul LABELS conformance TIMEOUT 900 COST 30 BY_FILE)
+           LIBS spilo_consul LABELS adapter TIMEOUT 900 COST 30 BY_FILE)
