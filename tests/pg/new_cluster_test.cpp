@@ -106,7 +106,9 @@ TEST_CASE("new cluster: commits wait from the public start, unless the user has 
   SUBCASE("with an empty value") {
     node.options.parameters = json::Value::object().set("synchronous_standby_names", later);
   }
-  SUBCASE("with an empty value from ALTER SYSTEM") {
+  SUBCASE("with an empty value from ALTER SYSTEM, which overrides own names") {
+    node.options.parameters = json::Value::object().set("synchronous_standby_names", "mine");
+    later = "mine";  // until the stored configuration switches the mode on
     node.options.post_bootstrap =
         fmt::format(R"({}/psql -wX -c "ALTER SYSTEM SET synchronous_standby_names = ''" -d)",
                     programs_directory());
@@ -128,6 +130,23 @@ TEST_CASE("new cluster: commits wait from the public start, unless the user has 
   node.controller->configure(DynamicConfig());
   REQUIRE_OK(node.perform(ha::TaskKind::reload));
   CHECK(node.value("SHOW synchronous_standby_names") == later);
+}
+
+TEST_CASE("new cluster: a restarted agent keeps the wait until there is a stored configuration") {
+  Bench bench;
+  Node node(bench, "n1");
+  const ha::Task task{.kind = ha::TaskKind::bootstrap, .sync_names = {.count = 1}};
+  REQUIRE_OK(node.perform(task));
+
+  node.agent();
+  node.controller->note_missing_config();
+  REQUIRE(node.observe_until([](const NodeView& view) { return view.accepts_writes(); }));
+  REQUIRE_OK(node.perform(ha::TaskKind::reload));
+  CHECK(node.value("SHOW synchronous_standby_names") == to_text(task.sync_names));
+
+  node.controller->configure(DynamicConfig());
+  REQUIRE_OK(node.perform(ha::TaskKind::reload));
+  CHECK(node.value("SHOW synchronous_standby_names").empty());
 }
 
 TEST_CASE("new cluster: post_bootstrap waits for no standby, even without PGOPTIONS") {

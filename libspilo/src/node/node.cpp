@@ -237,6 +237,7 @@ awaitable<int> Node::Impl::supervise(ClusterView view) {
   } else if (const auto first = parse_dynamic_config(config.node->identity.bootstrap_dcs)) {
     postgres->configure_first_start(*first);
   }
+  if (!view.config) postgres->note_missing_config();
   make_supervisor();
   // Give the supervisor this view before any other. If a later view shows a grant of the lock to
   // our name that this agent did not request, another node uses our name.

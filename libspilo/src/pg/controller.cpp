@@ -432,6 +432,9 @@ void PgController::configure_first_start(const DynamicConfig& planned) {
   configure(planned);
   impl_->configuration.note_planned(true);
 }
+void PgController::note_missing_config() noexcept {
+  impl_->configuration.note_missing_config();
+}
 std::optional<DynamicConfig> PgController::last_config() const {
   const auto directory = impl_->copier.data_location();
   const auto text = read_file(directory + dynamic_config_file);

@@ -59,6 +59,8 @@ class PgController final : public Postgres {
   // configuration yet. It applies until the cluster has a configuration in the store. It is not
   // saved, so last_config() does not return it.
   void configure_first_start(const DynamicConfig& planned);
+  // Until the next configure(), keeps the wait of a new cluster that an earlier agent has begun.
+  void note_missing_config() noexcept;
   // Returns the cluster's configuration that was last applied to this data directory, by this agent
   // or an earlier one. Returns nothing if there is none, or if it can't be read.
   std::optional<DynamicConfig> last_config() const;

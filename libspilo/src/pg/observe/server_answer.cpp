@@ -367,9 +367,8 @@ void Observer::take_sync_names(const Rows& rows, NodeView& view, bool with_setti
   if (with_settings) synchronous_commit_ = rows.text(0, Column::synchronous_commit);
   view.synchronous_commit = synchronous_commit_;
 
-  // Keep the synchronous standbys that an earlier agent has set.
   if (!configuration_.knows_sync_names() && !replica)
-    configuration_.use_sync_names(view.sync_names);
+    configuration_.adopt_sync_names(view.sync_names);
   // A person has set a list with `*`. Report it like the name of an unknown server, so that the agent
   // replaces it even if commits are to wait for no standby.
   if (dynamic_.synchronous_mode && !replica && view.sync_names.count == 0 &&

@@ -43,7 +43,10 @@ class Configuration : Part {
   // For the start of a primary. A new cluster can get its synchronous mode only with its stored
   // configuration. So until end_first_wait(), the names apply in each mode, unless the user has others.
   void use_first_sync_names(SyncNames names);
-  void end_first_wait() noexcept { first_wait_ = false; }
+  void end_first_wait() noexcept { first_wait_ = store_lacks_config_ = false; }
+  void note_missing_config() noexcept { store_lacks_config_ = true; }
+  // Keeps the standbys that an earlier agent has set for the running primary.
+  void adopt_sync_names(SyncNames names);
   // Call this when synchronous mode is switched off. From then on commits wait for no standby,
   // until use_sync_names() is called again.
   void drop_sync_names() { sync_names_ = SyncNames{}; }
@@ -133,7 +136,8 @@ class Configuration : Part {
 
  private:
   void place_sync_names();
-  std::string own_sync_names(const std::string& included) const;
+  std::string own_sync_names() const;
+  std::string included_file() const;
   bool sets_awaited_slots() const;
   void add_consumer_parameters(Settings& used, const std::string& included) const;
   Async<void> leave_out_refused(TimePoint deadline);
@@ -162,6 +166,8 @@ class Configuration : Part {
   SyncNames sync_names_;
   bool sync_names_known_ = false;
   bool first_wait_ = false;
+  bool has_own_names_ = false;  // when the first wait began
+  bool store_lacks_config_ = false;
   int server_version_ = 0;  // of the server that reads the files next; 0: unknown
   bool planned_ = false;
   bool keeps_recovery_conf_ = false;
