@@ -220,7 +220,8 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence does not wait for the archive") {
       "restore_command",
       "case %f in *.history) ;; *) [ ! -e hangs ] || { sleep 600; rm hangs; };; esac; false");
   b.controller->reconfigure(b.options);
-  REQUIRE_OK(b.perform(ha::TaskKind::reload));
+  // PostgreSQL 13 reads restore_command only at its start.
+  REQUIRE_OK(b.perform(ha::TaskKind::restart, a));
   commit("INSERT INTO t VALUES (2)");
   REQUIRE(shows(b, "SELECT current_setting('restore_command') <> ''", "t"));
   pair.catch_up();
