@@ -30,6 +30,9 @@ static const char insert_record[] =
 static const char update_record[] =
     "UPDATE spilo_records SET data = $2, version = DEFAULT WHERE name = $1 AND version = $3"
     " RETURNING version, pg_notify('spilo_records', name)";
+static const char delete_record[] =
+    "DELETE FROM spilo_records WHERE name = $1 AND version = $2"
+    " RETURNING pg_notify('spilo_records', name)";
 // The store's defaults must neither weaken a commit nor hide its warnings. The timeouts end the
 // backends of clients that are gone: these could hold a row lock, or use up all connections.
 static const char set_up_session[] =
@@ -192,9 +195,8 @@ static int store_remove(spilo_store_call* call,
                         const char* expected) {
   Store* store = handle;
   const char* values[] = {name, expected};
-  const char* sql = "DELETE FROM spilo_records WHERE name = $1 AND version = $2 RETURNING 1";
   int result = prepare(call, store, name);
-  if (result == SPILO_STORE_OK) result = run(call, store, sql, 2, values);
+  if (result == SPILO_STORE_OK) result = run(call, store, delete_record, 2, values);
   return result == SPILO_STORE_OK && PQntuples(store->rows) == 0 ? SPILO_STORE_CONFLICT : result;
 }
 
