@@ -61,7 +61,13 @@ bool may_lead_elsewhere(Inquiry& s) {
   auto others = listed_in_failsafe(s);
   if (listed && revocation_covers_promises(s))
     std::erase_if(others, [&](const Member& member) { return member.name == last_leader(s); });
-  const auto* silent = silent_one(others, probe_now(s, others));
+  const auto probes = probe_now(s, others);
+  // Name a member that stays silent, rather than one whose next answer is on its way.
+  std::ranges::stable_partition(others, [&](const Member& member) {
+    const auto last = s.f.peers.find(member.name);
+    return last == s.f.peers.end() || !last->second.answered;
+  });
+  const auto* silent = silent_one(others, probes);
   if (silent == nullptr) return false;
   if (listed) s.wake_at(remembers);
   if (listed && is_suspicious(s))
