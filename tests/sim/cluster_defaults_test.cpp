@@ -82,6 +82,33 @@ TEST_CASE("defaults: a new cluster acknowledges no commit before the store has r
   }
 }
 
+TEST_CASE("defaults: a standby that returns in a store outage does not block the next election") {
+  for (std::uint64_t seed = 1; seed <= 8; ++seed) {
+    CAPTURE(seed);
+    DefaultCluster cluster(3, true, seed);
+    cluster.settle();
+    const auto leader = *cluster.leader();
+    const auto late = cluster.standby(1);
+    const auto names_it = [&](const char* key) {
+      return cluster.dcs().peek(cluster.scope(), key)->value.contains(cluster.name(late));
+    };
+    cluster.kill_host(late);
+    REQUIRE(cluster.world().run_until([&] { return !names_it(keys::failsafe); }, 2min));
+
+    // The leader can't change `failsafe` until its lease outlasts the promises again.
+    cluster.dcs().link(cluster.node(leader)).cut = true;
+    cluster.start_agent(late);
+    cluster.world().run_for(seed * 2s + 4s);
+    cluster.dcs().heal_links();
+    REQUIRE(cluster.world().run_until([&] { return names_it(keys::sync); }, 2min));
+    CHECK(names_it(keys::failsafe));
+
+    cluster.kill_host(leader);
+    CHECK(cluster.world().run_until([&] { return cluster.leader().has_value(); }, 2min));
+    check_clean(cluster);
+  }
+}
+
 TEST_CASE("defaults: strict mode ends only by a command, and begins again with three nodes") {
   DefaultCluster cluster(3);
   cluster.settle();

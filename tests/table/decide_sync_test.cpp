@@ -428,6 +428,20 @@ TEST_CASE("decide: a standby's old name leaves failsafe although it differs only
   }));
 }
 
+TEST_CASE("decide: a further standby becomes a voter only when failsafe lists it") {
+  auto c = healthy();
+  leads(c, "quorum", "2", 0, "ANY 1 (n2)");
+  streams(c, "n2");
+  streams(c, "n3");
+  const auto writes_sync = [&] {
+    return std::ranges::any_of(texts(ha::decide(c.id, c.facts, c.memory)),
+                               [](const auto& text) { return text.starts_with("write sync="); });
+  };
+  CHECK(writes_sync());
+  c.cluster().failsafe->erase(NodeName("n3"));
+  CHECK_FALSE(writes_sync());
+}
+
 TEST_CASE("decide: a standby that commits wait for stays in failsafe while it is away") {
   auto c = healthy();
   leads(c, "on", "2", 0, "n2");

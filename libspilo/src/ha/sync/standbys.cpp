@@ -23,6 +23,13 @@ bool may_confirm_early(const Situation& s, const Member& member) {
   return s.config.synchronous_mode_strict && starts && is_admitted(s, member);
 }
 
+// Whether `member` would be a new voter that `failsafe` does not list yet. Such a standby can't vote
+// while the last leader is silent, so it would block the election of the others.
+bool awaits_listing(const Situation& s, const Member& member) {
+  if (!failsafe_is_kept(s) || member.api_url.empty() || member.imported()) return false;
+  return !s.cluster->failsafe->contains(member.name) && !s.cluster->sync.names(member.name);
+}
+
 bool can_be_elected(const Standby& one) {
   return is_eligible(*one.member);
 }
@@ -134,6 +141,7 @@ std::vector<Standby> standbys_of(const Situation& s) {
     std::erase_if(out, [&](const Standby& one) { return !is_certain(one); });
   keep([&](const Standby& one) { return !is_silent(s, *one.sender); });
   keep([&](const Standby& one) { return may_confirm(s, *one.member); });
+  keep([&](const Standby& one) { return !awaits_listing(s, *one.member); });
   // If only the network between this node and its last standby fails, the standby's member key does
   // not expire. Treat such a standby like a lost machine.
   if (!s.config.synchronous_mode_strict)
