@@ -433,6 +433,7 @@ TEST_CASE("decide: a further standby becomes a voter only when failsafe lists it
   leads(c, "quorum", "2", 0, "ANY 1 (n2)");
   streams(c, "n2");
   streams(c, "n3");
+  c.say_failsafe_mode();
   const auto writes_sync = [&] {
     return std::ranges::any_of(texts(ha::decide(c.id, c.facts, c.memory)),
                                [](const auto& text) { return text.starts_with("write sync="); });
