@@ -4,6 +4,7 @@
 #include <string_view>
 #include <vector>
 
+#include "pg/base/options.hpp"
 #include "spilo/config/load.hpp"
 
 namespace spilo::config {
