@@ -15,13 +15,10 @@ std::string to_text(Lsn lsn) {
 std::optional<Lsn> parse_lsn(std::string_view text) noexcept {
   const auto slash = text.find('/');
   if (slash == std::string_view::npos) return {};
-  const auto half = [](std::string_view digits) -> std::optional<std::uint64_t> {
-    return exact_number<std::uint32_t>(digits, 16);
-  };
-  const auto high = half(text.substr(0, slash));
-  const auto low = half(text.substr(slash + 1));
+  const auto high = exact_number<std::uint32_t>(text.substr(0, slash), 16);
+  const auto low = exact_number<std::uint32_t>(text.substr(slash + 1), 16);
   if (!high || !low) return {};
-  return Lsn{(*high << 32) | *low};
+  return Lsn{(std::uint64_t{*high} << 32) | *low};
 }
 
 bool is_valid(const SystemId& id) noexcept {
