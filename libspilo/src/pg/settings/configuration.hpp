@@ -137,7 +137,6 @@ class Configuration : Part {
  private:
   void place_sync_names();
   std::string own_sync_names() const;
-  std::string included_file() const;
   bool sets_awaited_slots() const;
   void add_consumer_parameters(Settings& used, const std::string& included) const;
   Async<void> leave_out_refused(TimePoint deadline);

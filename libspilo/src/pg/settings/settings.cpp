@@ -385,6 +385,11 @@ std::string conf_line(std::string_view name, std::string_view value) {
   return fmt::format("{} = {}\n", name, quoted(value));
 }
 
+std::string included_conf(const PgOptions& options) {
+  return options.custom_conf.empty() ? options.config_base_name + ".base.conf"
+                                     : options.custom_conf;
+}
+
 std::string render_postgresql_conf(const Settings& settings,
                                    std::string_view included_file,
                                    const std::optional<Following>& following,

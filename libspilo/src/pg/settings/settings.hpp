@@ -68,6 +68,8 @@ struct Following {
   bool operator==(const Following&) const = default;
 };
 
+// The user's file, as postgresql.conf names it.
+std::string included_conf(const PgOptions& options);
 // The text of postgresql.conf. `following` is empty on a primary. The text contains `hba_file` and
 // `ident_file`, unless the user has set these parameters.
 std::string render_postgresql_conf(const Settings& settings,

@@ -211,8 +211,7 @@ Result<void> NewServer::configure(Access access) {
       if (::symlink(fmt::format("{}/{}", data, name).c_str(), link.c_str()) != 0 && errno != EEXIST)
         return file_error("create", link);
   const std::filesystem::path directory(options_.config_dir.empty() ? data : options_.config_dir);
-  const auto& custom = options_.custom_conf;
-  const auto included = custom.empty() ? options_.config_base_name + ".base.conf" : custom;
+  const auto included = included_conf(options_);
   auto settings = effective_settings(options_, work_.dynamic, work_.record.to, "primary");
   admit_plugins(settings, work_.dynamic, version_, directory / included);
   auto real = render_postgresql_conf(settings,
