@@ -443,6 +443,17 @@ TEST_CASE("decide: a further standby becomes a voter only when failsafe lists it
   CHECK_FALSE(writes_sync());
 }
 
+TEST_CASE("decide: a standby that failsafe does not list replaces a voter that lags too much") {
+  auto c = healthy();
+  leads(c, "on", "", 0, "n2");
+  c.config().maximum_lag_on_syncnode = 100;
+  streams(c, "n2", 500);
+  streams(c, "n3");
+  c.say_failsafe_mode();
+  c.cluster().failsafe->erase(NodeName("n3"));
+  CHECK(std::ranges::contains(texts(ha::decide(c.id, c.facts, c.memory)), "set-sync-names 'n3'"));
+}
+
 TEST_CASE("decide: a standby that commits wait for stays in failsafe while it is away") {
   auto c = healthy();
   leads(c, "on", "2", 0, "n2");

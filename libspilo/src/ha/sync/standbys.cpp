@@ -141,7 +141,6 @@ std::vector<Standby> standbys_of(const Situation& s) {
     std::erase_if(out, [&](const Standby& one) { return !is_certain(one); });
   keep([&](const Standby& one) { return !is_silent(s, *one.sender); });
   keep([&](const Standby& one) { return may_confirm(s, *one.member); });
-  keep([&](const Standby& one) { return !awaits_listing(s, *one.member); });
   // If only the network between this node and its last standby fails, the standby's member key does
   // not expire. Treat such a standby like a lost machine.
   if (!s.config.synchronous_mode_strict)
@@ -155,6 +154,8 @@ std::vector<Standby> standbys_of(const Situation& s) {
              to_int(best);
     });
   }
+  // This filter is the last one, so that it never removes the only usable standby.
+  keep([&](const Standby& one) { return !awaits_listing(s, *one.member); });
   // Standbys in the state "sync" come before those in "quorum" or "async", so that commits go on
   // waiting for the same standbys.
   const auto rank = [&](const Standby& one) {
