@@ -32,7 +32,8 @@ finish() {
     local node
     for node in "${NODES[@]}"; do
       printf -- '---- log of %s ----\n' "$node"
-      tail -n "${LOG_LINES:-80}" "$WORK/$node.log"
+      # An agent repeats its routine line, which would push out the cause during a long wait.
+      uniq -f 2 "$WORK/$node.log" | tail -n "${LOG_LINES:-80}"
       printf -- '---- PostgreSQL of %s ----\n' "$node"
       tail -n 15 "$WORK/$node/data.log" "$WORK/$node/data.guard.log" 2>/dev/null
     done
