@@ -214,18 +214,25 @@ scenario_fence_orphan() {
   waited_for_lease
 }
 
-# A firewall makes the standbys take a healthy leader for dead. The leader may take its key again before a standby does.
+# A firewall makes the standbys take a healthy leader for dead. The leader may take its key again
+# before a standby does. A revocation has two seconds, and after three the leader gives the lock
+# away. So a slow store gets further rounds.
 scenario_fence_firewall() {
-  fence_round
-  agents_remember
-  before_failure
-  refuse_standbys
-  need "a standby revokes the lock" soon was_revoked
+  local attempt
   decided() { standby_leads || { logged_in_round "$OLD" "taking it again" && leader_is "$OLD"; }; }
-  need "a node takes the lock" soon decided
-  if standby_leads; then voters_fenced; else say "$OLD has taken its key again"; fi
-  mend "$OLD"
-  end_round
+  for attempt in 1 2 3; do
+    fence_round
+    agents_remember
+    before_failure
+    refuse_standbys
+    need "a node takes the lock" soon decided
+    mend "$OLD"
+    end_round
+    logged_in_round "$OLD" "giving the lock away" || break
+    say "no revocation took effect in attempt $attempt"
+  done
+  check "a standby has revoked the lock" was_revoked
+  if [ "$LEADER" = "$OLD" ]; then say "$OLD has taken its key again"; else voters_fenced; fi
 }
 
 # The same firewall also hides the store. So the old leader does not see the revocation, and runs as a primary until its lease expires.
