@@ -52,7 +52,8 @@ need "the library of the tests" build_test_library
 
 wrapper=()
 [ $# = 1 ] || wrapper=(valgrind -q --leak-check=no --num-callers=6 --fullpath-after=
-  "--suppressions=$WORK/src/tools/valgrind.supp" "--log-file=$WORK/primary/valgrind.%p")
+  "--suppressions=$WORK/src/tools/valgrind.supp" "--suppressions=$here/padding.supp"
+  "--log-file=$WORK/primary/valgrind.%p")
 need "initdb" as_user "$PG_BIN/initdb" -N -A trust -U postgres -E UTF8 --locale=C \
   -D primary/data >/dev/null
 printf '%s\n' 'fsync = off' 'max_prepared_transactions = 2' 'jit = off' \
