@@ -1,7 +1,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <boost/beast/core/string.hpp>
+#include <boost/url/grammar/ci_string.hpp>
 #include <boost/url/parse.hpp>
 #include <boost/url/url_view.hpp>
 
@@ -115,7 +115,7 @@ std::string_view HttpResponse::header(std::string_view name) const noexcept {
 std::optional<std::string_view> find_header(const HttpHeaders& headers,
                                             std::string_view name) noexcept {
   for (const auto& [key, value] : headers)
-    if (boost::beast::iequals({key.data(), key.size()}, {name.data(), name.size()})) return value;
+    if (boost::urls::grammar::ci_is_equal(key, name)) return value;
   return std::nullopt;
 }
 
