@@ -26,7 +26,7 @@ class HiddenInput {
     ::tcgetattr(STDIN_FILENO, &before_);
     termios hidden = before_;
     hidden.c_lflag &= ~static_cast<tcflag_t>(ECHO);
-    struct sigaction ends_the_wait {};
+    struct sigaction ends_the_wait{};
     ends_the_wait.sa_handler = [](int) {};
     ::sigaction(SIGINT, &ends_the_wait, &interrupt_);
     ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &hidden);
@@ -49,7 +49,7 @@ class HiddenInput {
 
  private:
   termios before_{};
-  struct sigaction interrupt_ {};
+  struct sigaction interrupt_{};
 };
 
 class SystemTerminal final : public Terminal {

@@ -40,8 +40,8 @@ class TemporaryFile {
 // name of the file is a separate argument, which the shell does not interpret.
 int run_editor(const std::string& editor, const std::string& file) {
   // Ignore Ctrl-C while the editor runs: the user means the editor and not spiloctl.
-  struct sigaction ignored {};
-  struct sigaction before {};
+  struct sigaction ignored{};
+  struct sigaction before{};
   ignored.sa_handler = SIG_IGN;
   ::sigaction(SIGINT, &ignored, &before);
   const pid_t child = ::fork();

@@ -131,8 +131,7 @@ struct Client {
   // comes only from a read that began after this call. `renewed`: the session that `edit` renews.
   Async<Known> update(Known base, Edit edit, std::string renewed, TimePoint deadline);
   Async<Known> settle(TimePoint deadline) {  // update() without an edit
-    return update(
-        nullptr, [](State&) { return Result<void>(); }, {}, deadline);
+    return update(nullptr, [](State&) { return Result<void>(); }, {}, deadline);
   }
 
   // `transaction` must outlive the call.

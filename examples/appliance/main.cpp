@@ -91,7 +91,7 @@ std::string leave_root(std::initializer_list<std::string> directories) {
   for (const auto& directory : directories) {
     std::error_code failure;
     fs::create_directories(directory, failure);
-    struct stat info {};
+    struct stat info{};
     if (::stat(directory.c_str(), &info) == 0 && info.st_uid == 0)
       good = good && ::chown(directory.c_str(), user, group) == 0;
   }

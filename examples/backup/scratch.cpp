@@ -38,7 +38,7 @@ Scratch::Scratch(std::string path) : path_(std::move(path)) {
   spilo::pg::sync_directory(path_);
   int tenths = 100;
   while (::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0 && --tenths > 0) ::poll(nullptr, 0, 100);
-  struct stat locked {};
+  struct stat locked{};
   if (tenths == 0 || ::fstat(lock_.get(), &locked) != 0 || locked.st_nlink == 0)
     fail("another spilo-backup uses {}; try again when it has ended", path_);
 }

@@ -27,7 +27,7 @@ class MetricsText {
 using PortCounts = proxy::Counts::Port;
 constexpr struct {
   const char *name, *table, *column, *help;
-  long PortCounts::*in_proxy;
+  long PortCounts::* in_proxy;
 } pool_metrics[] = {
     {"clients_active",
      "POOLS",

@@ -59,8 +59,7 @@ bool Session::log_in(const Endpoint& server, const Account& account, const std::
   names.push_back(nullptr);
 
   connection_.reset(PQconnectStartParams(names.data(), values.data(), 0));
-  PQsetNoticeProcessor(
-      connection_.get(), [](void*, const char*) {}, nullptr);
+  PQsetNoticeProcessor(connection_.get(), [](void*, const char*) {}, nullptr);
   for (auto next = PGRES_POLLING_WRITING; next != PGRES_POLLING_OK;
        next = PQconnectPoll(connection_.get())) {
     if (next == PGRES_POLLING_FAILED || PQstatus(connection_.get()) == CONNECTION_BAD) return false;

@@ -74,7 +74,7 @@ std::optional<Mailbox::Letter> receive_letter(int socket) {
 
 // Removes the socket of a router that was killed, but no other file, and no socket that is in use.
 void remove_dead_socket(const SocketAddress& address) {
-  struct stat status {};
+  struct stat status{};
   if (::lstat(address.name().c_str(), &status) != 0 || !S_ISSOCK(status.st_mode)) return;
   const FileDescriptor probe(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
   if (::connect(probe.get(), address.get(), address.size) != 0 && errno == ECONNREFUSED)

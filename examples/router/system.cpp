@@ -37,8 +37,7 @@ void log_line(std::string_view level, std::string_view text) {
                           now.tv_nsec / 1'000'000,
                           level,
                           text);
-  std::ranges::replace_if(
-      line, [](unsigned char c) { return c < ' '; }, ' ');
+  std::ranges::replace_if(line, [](unsigned char c) { return c < ' '; }, ' ');
   std::fputs((line + '\n').c_str(), stderr);
 }
 

@@ -60,7 +60,7 @@ void tell_systemd(std::string_view message) {
 FileDescriptor open_lock_file(const std::string& run_dir) {
   if (::mkdir(run_dir.c_str(), 0700) != 0 && errno != EEXIST)
     fail("run_dir {} can't be created: {}", run_dir, last_system_error());
-  struct stat status {};
+  struct stat status{};
   if (::lstat(run_dir.c_str(), &status) != 0 || !S_ISDIR(status.st_mode) ||
       status.st_uid != ::geteuid() || (status.st_mode & 077) != 0)
     fail("run_dir {} holds secrets, so it must be a directory of this user with mode 0700",

@@ -122,7 +122,7 @@ std::vector<Machine>::iterator machine_named(Cluster& cluster, const std::string
 
 }  // namespace
 
-Words Cluster::addresses(bool Machine::*flag) const {
+Words Cluster::addresses(bool Machine::* flag) const {
   Words out;
   for (const auto& machine : machines)
     if (flag == nullptr || machine.*flag) out.push_back(machine.address);

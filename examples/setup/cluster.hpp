@@ -61,7 +61,7 @@ struct Cluster {
   bool operator==(const Cluster&) const = default;
 
   // With a flag such as &Machine::etcd, only the machines that have it.
-  Words addresses(bool Machine::*flag = nullptr) const;
+  Words addresses(bool Machine::* flag = nullptr) const;
 };
 
 // Reads NAME=ADDRESS or NAME=ADDRESS@ZONE.

@@ -103,7 +103,7 @@ void settle_conflicts(Objections& out, FilePlan& plan, const InstallOptions& opt
 }
 
 void warn_if_exposed(const std::string& directory) {
-  struct stat status {};
+  struct stat status{};
   if (::stat(directory.c_str(), &status) == 0 && (status.st_mode & S_IXOTH) != 0)
     fmt::print(stderr,
                "warning: other users can enter {}, which has secrets. Delete it afterwards\n",

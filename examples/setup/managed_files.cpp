@@ -14,7 +14,7 @@ namespace {
 bool has_owner_and_mode(const std::string& root, const File& file) {
   if (file.owner.empty()) return true;
 
-  struct stat status {};
+  struct stat status{};
   const auto* user = ::getpwnam(file.owner.c_str());
   return user != nullptr && ::stat((root + file.path).c_str(), &status) == 0 &&
          status.st_uid == user->pw_uid && (status.st_mode & ALLPERMS) == file.mode;

@@ -10,7 +10,7 @@ namespace setup {
 namespace {
 
 // An empty `zone` selects the machines without a zone.
-Words machines_in(const Cluster& cluster, bool Machine::*flag, const std::string& zone) {
+Words machines_in(const Cluster& cluster, bool Machine::* flag, const std::string& zone) {
   Words out;
   for (const auto& machine : cluster.machines)
     if (machine.*flag && machine.zone == zone) out.push_back(machine.name);
@@ -85,7 +85,7 @@ void warn_of_etcd(Words& out, const Cluster& cluster) {
 
 }  // namespace
 
-Words zones_of(const Cluster& cluster, bool Machine::*flag) {
+Words zones_of(const Cluster& cluster, bool Machine::* flag) {
   std::set<std::string> zones;
   for (const auto& machine : cluster.machines)
     if (machine.*flag && !machine.zone.empty()) zones.insert(machine.zone);

@@ -8,7 +8,7 @@ namespace setup {
 constexpr const char* cross_site_key = "bootstrap.dcs.synchronous_cross_site";
 
 // The zones of the database machines, sorted. With another flag, those of the machines that have it.
-Words zones_of(const Cluster& cluster, bool Machine::*flag = &Machine::postgres);
+Words zones_of(const Cluster& cluster, bool Machine::* flag = &Machine::postgres);
 // The value of synchronous_cross_site that suits the machines. Empty: the default.
 std::string suitable_cross_site(const Cluster& cluster);
 // Tells which zone's loss the cluster would not survive. `node` is the file of one of its nodes.

@@ -38,7 +38,7 @@ void become_init_if_first() {
     return;
   }
   child = pid;
-  struct sigaction action {};
+  struct sigaction action{};
   action.sa_handler = hand_on;
   action.sa_flags = SA_RESTART;
   for (const int signal : {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGABRT, SIGUSR1, SIGUSR2})

@@ -109,8 +109,7 @@ class Session {
     if (poll_ != PGRES_POLLING_OK) return;
     if (options_.nodes.size() == 1) index_ = place_of_host(connection_.get());
     PQsetnonblocking(connection_.get(), 1);
-    PQsetNoticeProcessor(
-        connection_.get(), [](void*, const char*) {}, nullptr);
+    PQsetNoticeProcessor(connection_.get(), [](void*, const char*) {}, nullptr);
     wait_for(State::ready, now);
   }
 
@@ -224,7 +223,7 @@ std::int64_t now_ns() {
 }
 
 int run(const Options& options) {
-  struct sigaction stop {};
+  struct sigaction stop{};
   stop.sa_handler = [](int) { stop_asked = 1; };
   ::sigaction(SIGTERM, &stop, nullptr);
   ::sigaction(SIGINT, &stop, nullptr);

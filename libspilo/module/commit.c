@@ -111,7 +111,9 @@ static bool ends_prepared_transaction(const Node* statement) {
 static void run_utility(UTILITY_PARAMETERS) {
   ++running_utilities;
   PG_TRY();
-  { (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS); }
+  {
+    (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
+  }
   PG_CATCH();
   {
     --running_utilities;

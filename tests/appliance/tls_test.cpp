@@ -43,7 +43,7 @@ TEST_CASE("appliance: a certificate that the container makes is renewed before i
   constexpr std::time_t day = 86400;
   std::string problem;
   CHECK(refresh(tls, now, problem) == Refreshed::changed);
-  struct stat info {};
+  struct stat info{};
   REQUIRE(::stat(tls.key.c_str(), &info) == 0);
   CHECK((info.st_mode & 0777) == 0600);
   const auto first = read_text(tls.certificate);

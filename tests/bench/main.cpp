@@ -419,7 +419,7 @@ int main(int argc, char** argv) {
     if (!has_kubernetes()) std::erase(arguments.stores, "kubernetes");
   }
 
-  struct sigaction stop {};
+  struct sigaction stop{};
   stop.sa_handler = [](int) { stop_asked = 1; };
   ::sigaction(SIGTERM, &stop, nullptr);
   ::sigaction(SIGINT, &stop, nullptr);

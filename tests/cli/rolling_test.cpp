@@ -13,7 +13,7 @@ struct RolledCluster {
     return *std::ranges::find(now.servers, name, &Server::name);
   }
 
-  void all(bool Server::*flag) {
+  void all(bool Server::* flag) {
     for (auto& server : now.servers) {
       server.*flag = true;
       server.pending = server.lowers || server.changes_other;

@@ -401,8 +401,7 @@ TEST_CASE("sqlite: when the file is deleted or replaced, its sessions are lost a
                           order.push_back(changed.has_value() ? "woken" : changed.error().text());
                         });
   REQUIRE(put(subject, other, "config").has_value());
-  CHECK(run_until(
-      subject.context(), [&] { return !order.empty(); }, 30s));
+  CHECK(run_until(subject.context(), [&] { return !order.empty(); }, 30s));
   CHECK(order == std::vector<std::string>{"woken"});
 }
 

@@ -96,8 +96,7 @@ TEST_CASE(
     REQUIRE(snapshot.has_value());
     CHECK(snapshot->find("leader") != nullptr);
     if (snapshot->find("members/n3") == nullptr) freed = w.clock.now();
-    run_until(
-        w.io, [] { return false; }, 20ms);
+    run_until(w.io, [] { return false; }, 20ms);
   }
   REQUIRE(freed != TimePoint{});
   CHECK(freed >= gone->valid_until);
@@ -127,8 +126,7 @@ TEST_CASE("a renewal by a leader that was frozen and replaced does not count" * 
                         w.io, [&] { return w.renew(rival, 300s, 5s).has_value(); }, 60s),
                     "no new leader");
     // The session expires at the new leader, so the rival can take the key.
-    REQUIRE(run_until(
-        w.io, [&] { return w.take(rival, "n2", 2s).has_value(); }, 60s));
+    REQUIRE(run_until(w.io, [&] { return w.take(rival, "n2", 2s).has_value(); }, 60s));
     CHECK(w.clock.now() > lease->valid_until);
     std::optional<Result<dcs::Lease>> answer;
     boost::asio::co_spawn(w.io,
@@ -140,8 +138,7 @@ TEST_CASE("a renewal by a leader that was frozen and replaced does not count" * 
     run_until(
         w.io, [] { return false; }, 50ms);  // the renewal is under way when the server wakes up
     consul[old].process().signal(SIGCONT);
-    REQUIRE(run_until(
-        w.io, [&] { return answer.has_value(); }, 60s));
+    REQUIRE(run_until(w.io, [&] { return answer.has_value(); }, 60s));
     REQUIRE_MESSAGE(answer->has_error(), "a renewal counted although the session had ended");
     CHECK_MESSAGE((answer->error().is(errc::session_lost) || !is_certain(answer->error()) ||
                    answer->error().is(errc::unavailable)),
@@ -160,8 +157,7 @@ TEST_CASE("a leader without a quorum does not extend a lease beyond two ttls" * 
   auto& store = w.store(std::vector<net::Url>(1, consul[leader].url()));
   const auto lease = w.renew(store, 8s);
   REQUIRE(lease.has_value());
-  run_until(
-      w.io, [&] { return w.clock.now() > lease->valid_until - 700ms; }, 30s);
+  run_until(w.io, [&] { return w.clock.now() > lease->valid_until - 700ms; }, 30s);
   for (std::size_t i = 0; i < consul.size(); ++i)
     if (i != leader) consul[i].process().freeze();
   CHECK(w.renew(store, 8s, 2s).has_error());
@@ -179,8 +175,7 @@ TEST_CASE("without the name service an agent can change to a server that it has 
   auto& store =
       w.store({net::Url("first.example", first.port()), net::Url("second.example", second.port())});
   REQUIRE(w.read(store).has_value());
-  REQUIRE(run_until(
-      w.io, [] { return lookup_threads_ended >= 1; }, 30s));
+  REQUIRE(run_until(w.io, [] { return lookup_threads_ended >= 1; }, 30s));
   const SilentNames silence;
   SUBCASE("") {
     first.close();

@@ -90,12 +90,10 @@ TEST_CASE("a node that was removed is registered again, also between registratio
                           if (failure) std::rethrow_exception(failure);
                           next = std::move(result);
                         });
-  REQUIRE(run_until(
-      w.io, [&] { return catalogue_has(consul[0], own_node); }, patience));
+  REQUIRE(run_until(w.io, [&] { return catalogue_has(consul[0], own_node); }, patience));
   REQUIRE_FALSE(next);
   remove_node(consul[0], own_node);
-  REQUIRE(run_until(
-      w.io, [&] { return next.has_value(); }, patience));
+  REQUIRE(run_until(w.io, [&] { return next.has_value(); }, patience));
   REQUIRE_MESSAGE(next->has_value(), next->error().text());
   proxy.pass();
   CHECK(session_info(consul[0], (*next)->session).get_string("Node") == own_node);

@@ -61,8 +61,7 @@ TEST_CASE("the service registration follows the state of the node" *
       [] {});
   running->start(registration.run());
   const auto becomes = [&](const std::string& expected) {
-    return run_until(
-        w.io, [&] { return tags(consul[0]) == expected; }, 60s);
+    return run_until(w.io, [&] { return tags(consul[0]) == expected; }, 60s);
   };
   registration.show(node("replica", "starting"));
   registration.show(node("replica", "running"));
@@ -84,8 +83,7 @@ TEST_CASE("the service registration follows the state of the node" *
   registration.show(node("replica", "restarting"));
   registration.show(node("promoted", "running"));
   registration.show(node("standby_leader", "running"));
-  CHECK_FALSE(run_until(
-      w.io, [&] { return proxy.requests() > requests; }, 200ms));
+  CHECK_FALSE(run_until(w.io, [&] { return proxy.requests() > requests; }, 200ms));
 
   // While the Consul agent is away, the client logs one warning. It repeats the registration later.
   proxy.refuse();
@@ -107,8 +105,7 @@ TEST_CASE("the service registration follows the state of the node" *
   registration.show(node("replica", "running"));
   CHECK(becomes(R"(["blue","replica"])"));
   running->cancel_all();
-  CHECK(run_until(
-      w.io, [&] { return running->idle(); }, 30s));
+  CHECK(run_until(w.io, [&] { return running->idle(); }, 30s));
   CHECK(run(w.io, registration.withdraw(w.in(30s))).has_value());
   CHECK_FALSE(listed(consul[0]));
   CHECK(run(w.io, registration.withdraw(w.in(30s))).has_value());

@@ -78,8 +78,7 @@ TEST_CASE("a late renewal can still keep the session; an early one costs one cal
   CHECK(proxy.requests() == before + 1);
   // Consul keeps a session for up to two ttls, but our lease ends after one. So a renewal still
   // finds the session, although the lease has ended.
-  run_until(
-      w.io, [&] { return w.clock.now() > second->valid_until + 400ms; }, 30s);
+  run_until(w.io, [&] { return w.clock.now() > second->valid_until + 400ms; }, 30s);
   const auto late = w.renew(store, 4s);
   REQUIRE_MESSAGE(late.has_value(), late.error().text());
   CHECK(late->session == first->session);
@@ -98,8 +97,7 @@ TEST_CASE("a late renewal is sent only if its checks can be answered in time" * 
   const auto lease = w.renew(store, 2s);
   REQUIRE(lease.has_value());
   REQUIRE(w.take(store, "n1").has_value());
-  run_until(
-      w.io, [&] { return w.clock.now() > lease->valid_until; }, 30s);
+  run_until(w.io, [&] { return w.clock.now() > lease->valid_until; }, 30s);
   proxy.delay_answers(300ms);
   const auto limit = w.in(30s);
   while (w.read(other)->find("leader") != nullptr) {

@@ -37,8 +37,7 @@ struct TwoAddresses {
     REQUIRE(seen.has_value());
     const auto asked = first.requests();
     auto waiter = w.wait(store, seen->index(), 1h);
-    REQUIRE(run_until(
-        w.io, [&] { return first.requests() > asked; }, 30s));
+    REQUIRE(run_until(w.io, [&] { return first.requests() > asked; }, 30s));
     return waiter;
   }
   void check_told(const std::shared_ptr<ConsulWorld::Waiter>& waiter) {
@@ -71,8 +70,7 @@ TEST_CASE("if only the request of the wait is never answered, it is sent again a
   t.first.drop_connections();  // so the wait gets a connection of its own
   const auto waiter = t.w.wait(t.store, seen->index(), 1h);
   const auto asked = t.first.requests();
-  REQUIRE(run_until(
-      t.w.io, [&] { return t.first.requests() > asked; }, 30s));
+  REQUIRE(run_until(t.w.io, [&] { return t.first.requests() > asked; }, 30s));
   t.first.strand("keys&index=");
   t.check_told(waiter);
 }
@@ -84,8 +82,7 @@ TEST_CASE("after a failed call, a client without a session sends short queries" 
   t.first.freeze();
   REQUIRE(t.w.read(t.store, 10s).has_value());
   // The second address receives this read, a request for the current index, and two blocking queries.
-  CHECK(run_until(
-      t.w.io, [&] { return t.second.requests() >= 4; }, 30s));
+  CHECK(run_until(t.w.io, [&] { return t.second.requests() >= 4; }, 30s));
   t.check_told(waiter);
 }
 
@@ -101,20 +98,17 @@ TEST_CASE("if a late answer moves the calls back to a server, the waiter follows
                           if (failure) std::rethrow_exception(failure);
                           answered = result.has_value();
                         });
-  REQUIRE(run_until(
-      t.w.io, [&] { return t.first.requests() > asked; }, 30s));
+  REQUIRE(run_until(t.w.io, [&] { return t.first.requests() > asked; }, 30s));
   // This read has a shorter deadline than the one above. So it gives up the first address sooner
   // and changes to the second. All later calls of the client follow.
   const auto read = t.w.read(t.store, 10s);
   REQUIRE_MESSAGE(read.has_value(), read.error().text());
   // The second address receives this read, and two requests of the wait: one for the current index,
   // and one for the next change.
-  REQUIRE(run_until(
-      t.w.io, [&] { return t.second.requests() >= 3; }, 30s));
+  REQUIRE(run_until(t.w.io, [&] { return t.second.requests() >= 3; }, 30s));
   REQUIRE_FALSE(answered);
   t.first.thaw_answers();
-  REQUIRE(run_until(
-      t.w.io, [&] { return answered; }, 30s));
+  REQUIRE(run_until(t.w.io, [&] { return answered; }, 30s));
   t.second.freeze();
   t.check_told(waiter);
 }

@@ -89,8 +89,7 @@ class ConsulWorld {
     return waiter;
   }
   bool ends(const std::shared_ptr<Waiter>& waiter, std::chrono::milliseconds limit) {
-    return run_until(
-        io, [&] { return waiter->ended; }, limit);
+    return run_until(io, [&] { return waiter->ended; }, limit);
   }
 
   boost::asio::io_context io{1};

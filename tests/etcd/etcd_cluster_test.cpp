@@ -45,8 +45,7 @@ TEST_CASE("without the name service an agent can change to a member that it has 
                          net::Url("second.example", second.port()),
                          net::Url("third.example", third.port())});
   REQUIRE(w.read(store).has_value());
-  REQUIRE(run_until(
-      w.io, [] { return lookup_threads_ended >= 1; }, 30s));
+  REQUIRE(run_until(w.io, [] { return lookup_threads_ended >= 1; }, 30s));
   const SilentNames silence;
   for (auto* member : {&first, &second, &third})
     if (member->requests() > 0) member->freeze();

@@ -274,14 +274,12 @@ TEST_CASE("all members can be replaced during one wait for a change" * no_etcd) 
   const auto knows = [&](const auto& member) {
     return w.log.find(member->url().origin()) != std::string::npos;
   };
-  CHECK(run_until(
-      w.io, [&] { return std::ranges::any_of(added, knows); }, 30s));
+  CHECK(run_until(w.io, [&] { return std::ranges::any_of(added, knows); }, 30s));
   replace_one();
   // The new members may still be electing a leader, so try again.
   CHECK(wait_until([&] { return w.put(store, "config", "1", 10s).has_value(); }, 40s));
   w.put(w.store(std::vector<net::Url>(1, added[2]->url())), "status", "1");
-  CHECK(run_until(
-      w.io, [&] { return changed.has_value(); }, 30s));
+  CHECK(run_until(w.io, [&] { return changed.has_value(); }, 30s));
 }
 
 TEST_CASE("a learner is not used until it is promoted" * no_etcd) {

@@ -26,8 +26,7 @@ class CountingReader final : public dcs::FeedReader {
 
   bool stop() {
     calls_->cancel_all();
-    return run_until(
-        w_.io, [&] { return calls_->idle(); }, 30s);
+    return run_until(w_.io, [&] { return calls_->idle(); }, 30s);
   }
   int changes = 0;
 
@@ -63,8 +62,7 @@ TEST_CASE("a feed reports each change once, also if one of its members is frozen
   // The feed would replace a silent stream after 30 s.
   const auto change = [&](int count) {
     CHECK(wait_until([&] { return w.put(writer, "status", "1").has_value(); }, 30s));
-    CHECK(run_until(
-        w.io, [&] { return reader.changes >= count; }, 15s));
+    CHECK(run_until(w.io, [&] { return reader.changes >= count; }, 15s));
     CHECK(run(w.io, feed->read(path, w.in(30s))).has_value());
   };
   change(1);

@@ -167,8 +167,7 @@ TEST_CASE("a session whose lease has expired is renewed only if answers arrive")
     return std::ranges::count_if(
         etcd.requests, [](const auto& line) { return line.find("keepalive") != line.npos; });
   };
-  REQUIRE(run_until(
-      w.io, [&] { return w.clock.now() >= lease->valid_until; }, 30s));
+  REQUIRE(run_until(w.io, [&] { return w.clock.now() >= lease->valid_until; }, 30s));
   etcd.held = {"POST"};
   const auto unheard = w.renew(store, 2s, 1s);
   REQUIRE(unheard.has_error());
@@ -180,8 +179,7 @@ TEST_CASE("a session whose lease has expired is renewed only if answers arrive")
   late.async_wait([&](auto) { etcd.let_go(); });
   CHECK(w.renew(store, 2s, 1s).has_error());
   CHECK(renewals() == 0);
-  REQUIRE(run_until(
-      w.io, [&] { return etcd.held.empty(); }, 30s));
+  REQUIRE(run_until(w.io, [&] { return etcd.held.empty(); }, 30s));
   const auto heard = w.renew(store, 2s);
   REQUIRE_MESSAGE(heard.has_value(), heard.error().text());
   CHECK(heard->session == lease->session);
@@ -229,8 +227,7 @@ TEST_CASE("a renewal that is answered after the request to end the session promi
   REQUIRE(ended.has_error());
   CHECK(!renewed);
   t.etcd.let_go();
-  REQUIRE(run_until(
-      t.w.io, [&] { return renewed.has_value(); }, 30s));
+  REQUIRE(run_until(t.w.io, [&] { return renewed.has_value(); }, 30s));
   REQUIRE(renewed->has_error());
   CHECK_MESSAGE(renewed->error().is(errc::ambiguous), renewed->error().text());
 }

@@ -148,6 +148,5 @@ TEST_CASE("no renewal fails and no change is missed while a quorum lives" * no_e
       etcd.dir(), fmt::format("m{}", wiped), etcd[wiped].port(), free_port(), "");
   REQUIRE(impostor.wait_ready());
   go_on("a member replaced by a stranger");
-  CHECK(run_until(
-      w.io, [&] { return under_way == 0; }, 60s));
+  CHECK(run_until(w.io, [&] { return under_way == 0; }, 60s));
 }

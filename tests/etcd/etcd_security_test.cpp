@@ -62,15 +62,12 @@ class HeldRead {
                           [this](std::exception_ptr, Result<dcs::Snapshot> result) {
                             succeeded_ = result.has_value();
                           });
-    CHECK(run_until(
-        io_, [&] { return count_requests(server, path) > before; }, time));
+    CHECK(run_until(io_, [&] { return count_requests(server, path) > before; }, time));
     server.held.clear();
   }
   // Waits for the end of the read. True if it has succeeded.
   bool finish() {
-    return run_until(
-               io_, [this] { return succeeded_.has_value(); }, 90s) &&
-           *succeeded_;
+    return run_until(io_, [this] { return succeeded_.has_value(); }, 90s) && *succeeded_;
   }
 
  private:

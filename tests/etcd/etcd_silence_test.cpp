@@ -50,8 +50,7 @@ class SilenceWorld {
         check(i, result);
         ++ended;
       });
-    REQUIRE(run_until(
-        w.io, [&] { return ended == 3; }, 60s));
+    REQUIRE(run_until(w.io, [&] { return ended == 3; }, 60s));
   }
 
   EtcdCluster etcd{3, {"--election-timeout=250", "--heartbeat-interval=50", "--pre-vote"}};
@@ -155,8 +154,7 @@ TEST_CASE("a swallowed commit ends early as ambiguous, and is not repeated") {
   boost::asio::co_spawn(t.w.io,
                         t.store.commit(std::move(change), t.w.in(far_deadline)),
                         [&](std::exception_ptr, Result<dcs::Committed> result) { done = result; });
-  REQUIRE(run_until(
-      t.w.io, [&] { return done.has_value(); }, 60s));
+  REQUIRE(run_until(t.w.io, [&] { return done.has_value(); }, 60s));
   CHECK((done->has_error() && done->error().is(errc::ambiguous)));
   CHECK(requests_for(t.first, "txn") == 1);
   CHECK(requests_for(t.second, "txn") == 0);
@@ -173,13 +171,11 @@ TEST_CASE("a lease counts from the attempt that was answered") {
   boost::asio::co_spawn(t.w.io,
                         t.store.renew(60s, t.w.in(long_deadline)),
                         [&](std::exception_ptr, Result<dcs::Lease> result) { lease = result; });
-  REQUIRE(run_until(
-      t.w.io, [&] { return requests_for(t.second, "keepalive") >= 2; }, 20s));
+  REQUIRE(run_until(t.w.io, [&] { return requests_for(t.second, "keepalive") >= 2; }, 20s));
 
   // The answer to the first attempt comes after several repeats.
   t.first.let_go();
-  REQUIRE(run_until(
-      t.w.io, [&] { return lease.has_value(); }, 20s));
+  REQUIRE(run_until(t.w.io, [&] { return lease.has_value(); }, 20s));
   REQUIRE(lease->has_value());
   CHECK((*lease)->valid_until < repeated + 60s);
   CHECK(requests_for(t.first, "grant") == 1);

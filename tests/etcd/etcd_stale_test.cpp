@@ -87,8 +87,7 @@ TEST_CASE("a strange member behind a proxy does not replace our cluster") {
     proxy.cluster = "1";
     const auto lease = w.renew(store, 2s);
     REQUIRE_MESSAGE(lease.has_value(), lease.error().text());
-    run_until(
-        w.io, [&] { return w.clock.now() > lease->valid_until; }, 10s);
+    run_until(w.io, [&] { return w.clock.now() > lease->valid_until; }, 10s);
   }
   CHECK(w.log.find("replaced or restored") == std::string::npos);
 }

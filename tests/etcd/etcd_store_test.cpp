@@ -308,8 +308,7 @@ TEST_CASE("the cost of a hundred idle agents in one process on one member" * no_
   // During the first wait, the clients open their watches and read the list of members. Only the
   // later waits are measured.
   for (std::size_t i = 0; i < agents; ++i) wait_for(i, 3s);
-  REQUIRE(run_until(
-      w.io, [&] { return waiting == 0; }, 60s));
+  REQUIRE(run_until(w.io, [&] { return waiting == 0; }, 60s));
   const auto cpu = [] {
     timespec time{};
     ::clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time);
@@ -323,8 +322,7 @@ TEST_CASE("the cost of a hundred idle agents in one process on one member" * no_
     const int calls_before = w.calls(etcd[0].url());
     const double cpu_before = cpu();
     for (std::size_t i = 0; i < agents; ++i) wait_for(i, 3s);
-    REQUIRE(run_until(
-        w.io, [&] { return waiting == 0; }, 60s));
+    REQUIRE(run_until(w.io, [&] { return waiting == 0; }, 60s));
     cpu_a_minute = (cpu() - cpu_before) / agents * 60 / 3;
     calls = w.calls(etcd[0].url()) - calls_before;
     // The measured time includes the loop of this test, run_until(), which wakes up a hundred times
@@ -345,8 +343,7 @@ TEST_CASE("the cost of a hundred idle agents in one process on one member" * no_
                             woken += changed.has_value() ? 1 : 0;
                           });
   REQUIRE(w.put(*stores[0], "config", "1").has_value());
-  CHECK(run_until(
-      w.io, [&] { return woken == agents; }, 60s));
+  CHECK(run_until(w.io, [&] { return woken == agents; }, 60s));
   std::size_t renewed = 0;
   for (auto* store : stores)
     boost::asio::co_spawn(w.io,
@@ -356,8 +353,7 @@ TEST_CASE("the cost of a hundred idle agents in one process on one member" * no_
                             CHECK_MESSAGE(lease.has_value(), lease.error().text());
                             ++renewed;
                           });
-  CHECK(run_until(
-      w.io, [&] { return renewed == agents; }, 60s));
+  CHECK(run_until(w.io, [&] { return renewed == agents; }, 60s));
 }
 
 TEST_CASE("a wait for a revision that this history has not reached returns at once" * no_etcd) {
@@ -391,7 +387,6 @@ TEST_CASE("a watch that stays open but reports nothing is opened again" * no_etc
                           changed = std::move(result);
                         });
   for (int i = 0; i < 2; ++i) REQUIRE(w.renew(store, 30s).has_value());
-  REQUIRE(run_until(
-      w.io, [&] { return changed.has_value(); }, 30s));
+  REQUIRE(run_until(w.io, [&] { return changed.has_value(); }, 30s));
   CHECK_MESSAGE(changed->has_value(), changed->error().text());
 }

@@ -80,8 +80,7 @@ TEST_CASE("watch_leader: prints each change of the leader, by the store's URL") 
 TEST_CASE("watch_leader: prints each change of the leader, by the node's configuration") {
   TempDir folder;
   std::ofstream(folder / "node.yml")
-      << "scope: demo\nname: n1\nsqlite: {path: " << folder / "store.db"
-      << "}\n";
+      << "scope: demo\nname: n1\nsqlite: {path: " << folder / "store.db" << "}\n";
   follow_changes(folder, {WATCH_LEADER_PROGRAM, folder / "node.yml"});
 }
 

@@ -113,7 +113,7 @@ Agent::OnRole roles_into(Journal& journal) {
 std::vector<void (*)(int)> signal_handlers() {
   std::vector<void (*)(int)> out;
   for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGCHLD, SIGPIPE, SIGUSR1}) {
-    struct sigaction action {};
+    struct sigaction action{};
     ::sigaction(number, nullptr, &action);
     out.push_back(action.sa_handler);
   }

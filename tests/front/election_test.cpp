@@ -225,8 +225,7 @@ TEST_CASE_FIXTURE(Participants, "election: only a callback has the program's sig
 }
 
 TEST_CASE_FIXTURE(Participants, "election: a file can name the store") {
-  std::ofstream(dir / "store.yml") << "sqlite: {path: " << dir / "store.db"
-                                   << "}\n";
+  std::ofstream(dir / "store.yml") << "sqlite: {path: " << dir / "store.db" << "}\n";
   auto a = must(LeaderElection::open(dir / "store.yml", "jobs", "a"));
   must(a.start());
   must(a.wait_for_lock(generous));

@@ -152,8 +152,7 @@ struct Fixture {
   bool not_early(Duration late) const { return late > -50ms - machine.longest_wait(); }
   bool on_time(Duration late) const { return in_time(late) && not_early(late); }
   void wait_for(TimePoint at) {
-    run_until(
-        io, [&] { return clock.now() >= at; }, patience);
+    run_until(io, [&] { return clock.now() >= at; }, patience);
   }
 };
 

@@ -353,8 +353,7 @@ TEST_CASE_FIXTURE(
   REQUIRE(ok(guard->hold_until(deadline)));
   const int first = guard->pid();
   REQUIRE(::kill(first, SIGKILL) == 0);
-  REQUIRE(run_until(
-      io, [&] { return deaths == 1; }, patience));
+  REQUIRE(run_until(io, [&] { return deaths == 1; }, patience));
   CHECK(!guard->alive());
   const auto renewed = clock.now() + lease;
   const auto refused = guard->hold_until(renewed);
@@ -370,8 +369,7 @@ TEST_CASE_FIXTURE(
   CHECK(on_time(late));
   // The agent must be told of the death of the second guard, too.
   REQUIRE(::kill(guard->pid(), SIGKILL) == 0);
-  CHECK(run_until(
-      io, [&] { return deaths == 2; }, patience));
+  CHECK(run_until(io, [&] { return deaths == 2; }, patience));
 }
 
 TEST_CASE_FIXTURE(Fixture,

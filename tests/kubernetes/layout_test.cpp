@@ -50,8 +50,7 @@ TEST_CASE("kubernetes: a lock of Patroni has a session, and is free one ttl afte
   const auto renewed = w.clock.now();
   w.annotate("-leader", R"({"renewTime":"2","ttl":"2"})");
   CHECK(*w.read(store).find("leader") == first);
-  REQUIRE(run_until(
-      w.io, [&] { return w.lock(store, "n1").has_value(); }, 60s));
+  REQUIRE(run_until(w.io, [&] { return w.lock(store, "n1").has_value(); }, 60s));
   CHECK(w.clock.now() >= renewed + 2s);
   const auto ours = *w.read(store).find("leader");
   CHECK(ours.version.era > first.version.era);
@@ -131,8 +130,7 @@ TEST_CASE("kubernetes: passive reads hide an expired lock, but leave it in the s
   const auto before = w.read(store);
   CHECK(before.find("leader") != nullptr);
   CHECK(w.wait(store.changed_since(before.index(), w.soon())).has_value());
-  CHECK(run_until(
-      w.io, [&] { return w.value(store, "leader") == "(none)"; }, 60s));
+  CHECK(run_until(w.io, [&] { return w.value(store, "leader") == "(none)"; }, 60s));
   CHECK(json::dump(w.annotations("-leader")) == json::dump(stored));
 }
 
@@ -270,8 +268,7 @@ TEST_CASE("kubernetes: a Pod's labels follow its node, and the leader's label ne
   calls->cancel_all();
   CHECK(w.wait(registry->withdraw(w.soon())).has_value());
   CHECK(labels("n1") == "{}");
-  CHECK(run_until(
-      w.io, [&] { return calls->idle(); }, 60s));
+  CHECK(run_until(w.io, [&] { return calls->idle(); }, 60s));
 }
 
 TEST_CASE("kubernetes: a Pod that changes from libspilo to Patroni stays a member") {

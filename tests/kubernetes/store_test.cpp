@@ -160,19 +160,16 @@ TEST_CASE("kubernetes: a change is noticed although the watch has fallen silent"
   w.renew(writer, 6s);
   REQUIRE(w.put(writer, "a", "0").has_value());
   auto woken = start_waiting(w, waiter, w.read(waiter).index());
-  REQUIRE(run_until(
-      w.io, [&] { return proxy.connections() >= 2; }, 60s));
+  REQUIRE(run_until(w.io, [&] { return proxy.connections() >= 2; }, 60s));
   REQUIRE(w.put(writer, "a", "1").has_value());
-  REQUIRE(run_until(
-      w.io, [&] { return woken->has_value(); }, 60s));
+  REQUIRE(run_until(w.io, [&] { return woken->has_value(); }, 60s));
 
   // The watch stays open between the calls. From now on it gets nothing, and is not closed.
   const auto seen = w.read(waiter).index();
   proxy.strand("");
   REQUIRE(w.put(writer, "a", "2").has_value());
   woken = start_waiting(w, waiter, seen);
-  REQUIRE(run_until(
-      w.io, [&] { return woken->has_value(); }, 60s));
+  REQUIRE(run_until(w.io, [&] { return woken->has_value(); }, 60s));
   CHECK((*woken)->value() > seen);
 }
 

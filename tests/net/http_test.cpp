@@ -279,11 +279,9 @@ TEST_CASE("cancellation ends a request at once") {
   asio::co_spawn(w.io,
                  w.client.request(w.server.url(), HttpRequest("GET", "/"), w.clock.now() + 60s),
                  asio::bind_cancellation_slot(signal.slot(), done));
-  REQUIRE(run_until(
-      w.io, [&] { return !w.server.heads.empty(); }, 30s));
+  REQUIRE(run_until(w.io, [&] { return !w.server.heads.empty(); }, 30s));
   signal.emit(asio::cancellation_type::terminal);
-  REQUIRE(run_until(
-      w.io, [&] { return result.has_value(); }, 30s));
+  REQUIRE(run_until(w.io, [&] { return result.has_value(); }, 30s));
   CHECK(result->error().is(errc::cancelled));
   w.server.answers = {{hello}};
   CHECK(w.get().has_value());

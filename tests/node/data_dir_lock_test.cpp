@@ -100,11 +100,11 @@ TEST_CASE("a data directory is refused while a server of another PID namespace u
   TempDir dir;
   const std::string data_dir = dir / "data";
   std::filesystem::create_directory(data_dir);
-  struct stat ours {};
+  struct stat ours{};
   REQUIRE(::stat("/proc/self/ns/pid", &ours) == 0);
   for (const int distance : {-1, 0, 1}) {
     const int server = ::open(data_dir.c_str(), O_RDONLY | O_CLOEXEC);
-    struct flock byte {};
+    struct flock byte{};
     byte.l_type = F_RDLCK;
     byte.l_start = static_cast<off_t>(ours.st_ino) + distance;
     byte.l_len = 1;

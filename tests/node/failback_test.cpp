@@ -94,16 +94,9 @@ TEST_CASE("failback: which member is due after the wait, or what prevents it") {
       {"this node does not lead", [](C& c) { c.status.holds_lock = false; }},
       {"no zone is preferred", [](C& c) { c.config.preferred_sites = {}; }},
       {"the leader is in that zone", [](C& c) { c.member(2).zone = "a"; }},
-      {"the leader's zone comes first",
-       [](C& c) {
-         c.config.preferred_sites = {"b", "a"};
-       }},
+      {"the leader's zone comes first", [](C& c) { c.config.preferred_sites = {"b", "a"}; }},
       {"the member must not lead", [](C& c) { c.member(1).tags.nofailover = true; }},
-      {"the first zone wins",
-       [](C& c) {
-         c.config.preferred_sites = {"c", "a"};
-       },
-       "n3"},
+      {"the first zone wins", [](C& c) { c.config.preferred_sites = {"c", "a"}; }, "n3"},
       {"the zone goes before the priority",
        [](C& c) { c.member(3).tags.failover_priority = 9; },
        "n1"},

@@ -164,8 +164,7 @@ TEST_CASE("configuration files: a value that came while the disk was busy is che
     REQUIRE(writer >= 0);
     fs::remove(file);
     ::close(writer);
-    REQUIRE(run_until(
-        files.bench.io, [&] { return valid.has_value(); }, 50s));
+    REQUIRE(run_until(files.bench.io, [&] { return valid.has_value(); }, 50s));
     CHECK(*valid);
     REQUIRE_OK(run(files.bench.io, parts.configuration.validate(none)));
     CHECK(parts.configuration.problems().find("work_mem: invalid value") != std::string::npos);

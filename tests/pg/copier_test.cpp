@@ -66,12 +66,11 @@ TEST_CASE("copier: a source that is lost during the copy, and the next method") 
       bench.io,
       target.copier.copy(source.as_upstream(), {copy_method("basebackup")}),
       [&](const std::exception_ptr&, const Result<bool>& result) { copied = result; });
-  REQUIRE(run_until(
-      bench.io, [&] { return target.progress.find(" of ") != std::string::npos; }, 50s));
+  REQUIRE(
+      run_until(bench.io, [&] { return target.progress.find(" of ") != std::string::npos; }, 50s));
   CHECK(fs::exists(directory + ".new"));
   REQUIRE(source.controller->kill_now().has_value());
-  REQUIRE(run_until(
-      bench.io, [&] { return copied.has_value(); }, 50s));
+  REQUIRE(run_until(bench.io, [&] { return copied.has_value(); }, 50s));
   REQUIRE(copied->has_error());
   CHECK(copied->error().text().find("pg_basebackup from n1 ended with") != std::string::npos);
   leaves_nothing();
@@ -227,11 +226,9 @@ TEST_CASE("copier: a program no longer counts as hanging once the old data have 
   const auto hangs = [&] { return target.copier.hangs_beside_intact_data(); };
   CHECK(run_until(bench.io, hangs, 50s));
   write_text(data + "/pg_wal/segment", "restored");
-  CHECK(run_until(
-      bench.io, [&] { return !hangs(); }, 20s));
+  CHECK(run_until(bench.io, [&] { return !hangs(); }, 20s));
   std::ofstream(pipe) << "end";
-  REQUIRE(run_until(
-      bench.io, [&] { return ended; }, 50s));
+  REQUIRE(run_until(bench.io, [&] { return ended; }, 50s));
 }
 
 TEST_CASE("copier: the next method runs after PG_VERSION was removed from a fixed data_dir") {
@@ -342,13 +339,11 @@ TEST_CASE("a reload does not change the bootstrap.method of a running attempt") 
   boost::asio::co_spawn(bench.io,
                         node.controller->perform(task),
                         [&](const std::exception_ptr&, const Result<void>&) { ended = true; });
-  REQUIRE(run_until(
-      bench.io, [&] { return fs::exists(data + "/base"); }, 50s));
+  REQUIRE(run_until(bench.io, [&] { return fs::exists(data + "/base"); }, 50s));
   node.options.bootstrap_method = {};
   node.controller->reconfigure(node.options);
   fs::rename(data + "/base", data + "/incomplete");
-  REQUIRE(run_until(
-      bench.io, [&] { return ended; }, 50s));
+  REQUIRE(run_until(bench.io, [&] { return ended; }, 50s));
   CHECK_FALSE(fs::exists(data + "/incomplete"));
 }
 

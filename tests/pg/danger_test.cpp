@@ -100,8 +100,7 @@ TEST_CASE("a data directory that an agent can't read does not count as empty") {
     const NoFreeDescriptor shortage;
     CHECK(node.controller->kill_now().has_value());
   }
-  CHECK(run_until(
-      bench.io, [&] { return !node.server_exists(); }, 30s));
+  CHECK(run_until(bench.io, [&] { return !node.server_exists(); }, 30s));
 }
 
 TEST_CASE("data on another device are not taken for the same data") {
@@ -110,7 +109,7 @@ TEST_CASE("data on another device are not taken for the same data") {
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
   // In a snapshot of a volume, all files have the same inodes and the same times of creation. Only
   // the device shows that it is another volume.
-  struct statx info {};
+  struct statx info{};
   REQUIRE(::statx(AT_FDCWD, node.options.data_dir.c_str(), 0, STATX_BASIC_STATS, &info) == 0);
   const auto device = fmt::format("-{:x}.{:x}", info.stx_dev_major, info.stx_dev_minor);
   CHECK(node.observe().home.ends_with(device));
@@ -282,7 +281,9 @@ TEST_CASE("a server that was killed on a disk that does not answer is down") {
   CHECK(killed->process == NodeView::Process::crashed);
   CHECK(killed->role == Role::primary);
   fs::rename(file + ".kept", bench.directory / "version");
-  { const std::ofstream wakes_the_readers(file); }
+  {
+    const std::ofstream wakes_the_readers(file);
+  }
   fs::rename(bench.directory / "version", file);
   REQUIRE_OK(node.start_as_primary());
 }
@@ -331,9 +332,10 @@ TEST_CASE("a disk that does not answer delays only the observation") {
   // The disk answers again. The agent reports this immediately.
   const int changes = node.changes;
   fs::rename(file + ".kept", bench.directory / "version");
-  { const std::ofstream wakes_the_readers(file); }
-  CHECK(run_until(
-      bench.io, [&] { return node.changes > changes; }, 60s));
+  {
+    const std::ofstream wakes_the_readers(file);
+  }
+  CHECK(run_until(bench.io, [&] { return node.changes > changes; }, 60s));
   fs::rename(bench.directory / "version", file);
   CHECK(node.observe().accepts_writes());
   REQUIRE_OK(node.stop());
@@ -408,14 +410,12 @@ TEST_CASE("a promotion continues if PostgreSQL restarts, but never on the old ti
                           if (failure) std::rethrow_exception(failure);
                           promoted = std::move(result);
                         });
-  REQUIRE(run_until(
-      bench.io, [&] { return fs::exists(b.options.data_dir + "/promote"); }, 60s));
+  REQUIRE(run_until(bench.io, [&] { return fs::exists(b.options.data_dir + "/promote"); }, 60s));
   if (late) fs::remove(b.options.data_dir + "/standby.signal");
   // PostgreSQL restarts all its processes if one of them is killed.
   ::kill(server_process(b.options.data_dir, "background writer"), SIGKILL);
   ::kill(startup, SIGCONT);
-  REQUIRE(run_until(
-      bench.io, [&] { return promoted.has_value(); }, 200s));
+  REQUIRE(run_until(bench.io, [&] { return promoted.has_value(); }, 200s));
   CHECK(promoted->has_value() == !late);
   CHECK(b.server_exists() == !late);
   const auto view = b.observe();
@@ -514,8 +514,7 @@ TEST_CASE("only the remains of our own copies are removed") {
   REQUIRE(b.observe_until([&](const NodeView& v) {
     return v.streaming && b.logged.find("the new copy streams: removing") != std::string::npos;
   }));
-  run_until(
-      bench.io, [] { return false; }, 300ms);
+  run_until(bench.io, [] { return false; }, 300ms);
   CHECK(slurp(b.options.data_dir + ".old-before-upgrade/precious") == "data");
   CHECK(slurp(b.options.data_dir + ".old-2025/precious") == "data");
   CHECK(slurp(b.options.data_dir + ".old-1764035161/precious") == "data");
@@ -625,7 +624,7 @@ TEST_CASE("a complete copy is not lost if the agent dies between the two renames
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   REQUIRE_OK(b.stop());
   const auto& dir = b.options.data_dir;
-  struct stat info {};
+  struct stat info{};
   REQUIRE(::stat(dir.c_str(), &info) == 0);
   const auto complete = "complete " + std::to_string(info.st_ino) + "\n";
   // An agent needs two renames to replace the data directory by a copy. This agent died between

@@ -59,11 +59,9 @@ TEST_CASE("giving way to an external server") {
       bench.io,
       site.giving_way.ask(upstream),
       [&](const std::exception_ptr&, const Result<pg::GiveWay>& given) { answer = given; });
-  CHECK_FALSE(run_until(
-      bench.io, [&] { return answer.has_value(); }, 200ms));
+  CHECK_FALSE(run_until(bench.io, [&] { return answer.has_value(); }, 200ms));
   REQUIRE(::kill(receiver, SIGCONT) == 0);
-  REQUIRE(run_until(
-      bench.io, [&] { return answer.has_value(); }, 50s));
+  REQUIRE(run_until(bench.io, [&] { return answer.has_value(); }, 50s));
   REQUIRE_OK(*answer);
   CHECK(**answer == pg::GiveWay::stands_by);
 
@@ -193,8 +191,7 @@ TEST_CASE("giving way to an external server does not wait for the archiver") {
   REQUIRE(outside.observe_until([&](const NodeView& view) { return view.last_lsn() > end; }));
   CHECK_FALSE(demoted);
   REQUIRE_OK(ours.controller->kill_now());
-  REQUIRE(run_until(
-      bench.io, [&] { return demoted.has_value(); }, 50s));
+  REQUIRE(run_until(bench.io, [&] { return demoted.has_value(); }, 50s));
   REQUIRE_OK(*demoted);
 }
 

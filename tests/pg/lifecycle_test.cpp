@@ -168,8 +168,7 @@ TEST_CASE("a killed postmaster is noticed at once, and none of its processes sur
     node.changes = 0;
     const auto begin = steady();
     ::kill(view.postmaster_pid, SIGKILL);
-    CHECK(run_until(
-        bench.io, [&] { return node.changes > 0; }, 60s));
+    CHECK(run_until(bench.io, [&] { return node.changes > 0; }, 60s));
     const auto took = ms_since(begin);
     std::printf("postmaster killed: noticed, and its children gone, after %.1f ms\n", took);
     CHECK_FALSE(node.server_exists());
@@ -541,8 +540,7 @@ TEST_CASE("taken port, wrong password, odd values") {
     node.options.callbacks["on_start"] = script + " 'first arg'";
     node.agent();
     node.controller->run_callback("on_start", "primary");
-    CHECK(run_until(
-        bench.io, [&] { return ::access((script + ".out").c_str(), R_OK) == 0; }, 60s));
+    CHECK(run_until(bench.io, [&] { return ::access((script + ".out").c_str(), R_OK) == 0; }, 60s));
     CHECK(slurp(script + ".out") == "first arg on_start primary test none\n");
   }
 }

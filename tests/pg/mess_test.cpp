@@ -62,8 +62,7 @@ TEST_CASE(
     // The names of these directories contain the time in seconds. Wait for the next second, so that
     // the new names differ.
     const auto second = std::time(nullptr);
-    run_until(
-        bench.io, [&] { return std::time(nullptr) > second; }, 5s);
+    run_until(bench.io, [&] { return std::time(nullptr) > second; }, 5s);
     REQUIRE_OK(b.perform(reinit_from(a)));
     REQUIRE(b.observe_until(Node::streams));
     look();
@@ -311,7 +310,7 @@ TEST_CASE("a copy without enough disk space leaves nothing behind, and the old d
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   REQUIRE(b.observe_until(Node::streams));
   const auto& dir = b.options.data_dir;
-  struct stat before {};
+  struct stat before{};
   REQUIRE(::stat(dir.c_str(), &before) == 0);
   // Limit the size of each file to 1 MB. To pg_basebackup this looks like a full disk.
   b.options.bin_name["pg_basebackup"] =
@@ -322,7 +321,7 @@ TEST_CASE("a copy without enough disk space leaves nothing behind, and the old d
   INFO(failed.error().text());
   CHECK(failed.error().text().find("copy from n1") != std::string::npos);
   CHECK(failed.error().text().find("File too large") != std::string::npos);
-  struct stat after {};
+  struct stat after{};
   REQUIRE(::stat(dir.c_str(), &after) == 0);
   CHECK(after.st_ino == before.st_ino);
   for (const char* left : {".new", ".copying", ".old-", ".rewinding"}) {
@@ -348,11 +347,11 @@ TEST_CASE("a data_dir that is a link stays one, and the data stay on the disk th
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   REQUIRE(b.observe_until(Node::streams));
-  struct stat before {};
+  struct stat before{};
   REQUIRE(::stat(b.options.data_dir.c_str(), &before) == 0);
   REQUIRE_OK(b.perform(reinit_from(a)));
   REQUIRE(b.observe_until(Node::streams));
-  struct stat after {};
+  struct stat after{};
   REQUIRE(::stat(b.options.data_dir.c_str(), &after) == 0);
   CHECK(after.st_ino != before.st_ino);
   for (const auto* node : {&a, &b}) {
@@ -472,8 +471,7 @@ TEST_CASE(
   };
   CHECK(copies() >= 2);
   signal.emit(boost::asio::cancellation_type::terminal);
-  REQUIRE(run_until(
-      bench.io, [&] { return outcome.has_value(); }, 60s));
+  REQUIRE(run_until(bench.io, [&] { return outcome.has_value(); }, 60s));
   REQUIRE(outcome->has_error());
   CHECK(outcome->error().is(errc::cancelled));
   CHECK(wait_until([&] { return copies() == 0; }, 60s));
@@ -496,8 +494,8 @@ TEST_CASE("initdb with pg_wal elsewhere can be repeated after an attempt that wa
   CHECK(fs::read_symlink(node.options.data_dir + "/pg_wal").string().starts_with(wal + ".spilo-"));
   // If the configured WAL directory is a separate disk, the new directory is made on this disk and
   // not beside its mount point.
-  struct stat shared {};
-  struct stat above {};
+  struct stat shared{};
+  struct stat above{};
   if (::stat("/dev/shm", &shared) == 0 && ::stat("/dev", &above) == 0 &&
       shared.st_dev != above.st_dev) {
     const auto in_use = "/dev/shm/spilo-test-" + std::to_string(::getpid());
@@ -523,8 +521,7 @@ TEST_CASE("initdb with pg_wal elsewhere can be repeated after an attempt that wa
   other.agent();
   for (int attempt = 0; attempt < 3; ++attempt) {
     const auto second = std::time(nullptr);
-    run_until(
-        bench.io, [&] { return std::time(nullptr) > second; }, 5s);
+    run_until(bench.io, [&] { return std::time(nullptr) > second; }, 5s);
     CHECK(other.perform(ha::TaskKind::bootstrap).has_error());
   }
   int places = 0;
@@ -542,14 +539,14 @@ TEST_CASE("an unreadable control file does not cause a copy, but allows one") {
   REQUIRE(b.observe_until(Node::streams));
   REQUIRE_OK(b.stop());
   const auto& dir = b.options.data_dir;
-  struct stat before {};
+  struct stat before{};
   REQUIRE(::stat(dir.c_str(), &before) == 0);
   fs::permissions(dir + "/global", fs::perms(0));
   const auto refused = b.perform(ha::TaskKind::rejoin, a);
   fs::permissions(dir + "/global", fs::perms(0700));
   REQUIRE(refused.has_error());
   CHECK(refused.error().text().find("pg_control") != std::string::npos);
-  struct stat after {};
+  struct stat after{};
   REQUIRE(::stat(dir.c_str(), &after) == 0);
   CHECK(after.st_ino == before.st_ino);
   // A damaged control file makes a rejoin fail, but a full copy repairs the node.

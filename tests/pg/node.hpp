@@ -146,8 +146,7 @@ class Node {
     while (bench_.clock.now() < end) {
       last = observe();
       if (condition(last)) return true;
-      run_until(
-          bench_.io, [] { return false; }, std::chrono::milliseconds(20));
+      run_until(bench_.io, [] { return false; }, std::chrono::milliseconds(20));
     }
     return false;
   }

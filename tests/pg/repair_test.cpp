@@ -131,8 +131,7 @@ TEST_CASE(
       },
       120s));
   signal.emit(boost::asio::cancellation_type::terminal);
-  REQUIRE(run_until(
-      bench.io, [&] { return outcome.has_value(); }, 60s));
+  REQUIRE(run_until(bench.io, [&] { return outcome.has_value(); }, 60s));
   CHECK(outcome->has_error());
   CHECK(outcome->error().is(errc::cancelled));
   // The data directory has not changed.

@@ -27,8 +27,7 @@ TEST_CASE("clone, stream, switch over, follow, rejoin without a copy") {
   b.changes = 0;
   const auto receiver = std::stoi(b.value("SELECT pid FROM pg_stat_wal_receiver"));
   REQUIRE(::kill(receiver, SIGTERM) == 0);
-  CHECK(run_until(
-      bench.io, [&] { return b.changes > 0; }, 60s));
+  CHECK(run_until(bench.io, [&] { return b.changes > 0; }, 60s));
   REQUIRE(b.observe_until([](const NodeView& v) { return v.streaming; }));
 
   // A reload and a restart each apply a changed replication account.
@@ -267,8 +266,7 @@ TEST_CASE("the agent notices at once that a person has promoted its replica") {
   REQUIRE(pair.b.observe_until([](const NodeView& v) { return !v.streaming; }));
   pair.b.changes = 0;
   REQUIRE_OK(pair.b.sql("SELECT pg_promote()"));
-  CHECK(run_until(
-      bench.io, [&] { return pair.b.changes > 0; }, 60s));
+  CHECK(run_until(bench.io, [&] { return pair.b.changes > 0; }, 60s));
   CHECK(pair.b.observe().role == Role::primary);
 }
 
@@ -319,8 +317,7 @@ TEST_CASE("a standby whose primary got a higher max_connections can be promoted"
                   to_text(pair.a.observe().flushed));
   const auto limit = bench.clock.now() + 60s;
   while (pair.b.value(paused) != "t" && bench.clock.now() < limit)
-    run_until(
-        bench.io, [] { return false; }, 20ms);
+    run_until(bench.io, [] { return false; }, 20ms);
   REQUIRE(pair.b.value(paused) == "t");
   more.pause = true;
   pair.b.controller->configure(more);
@@ -361,8 +358,7 @@ TEST_CASE("a promotion does not wait for the next attempt to reach the old prima
   CHECK(run_until(
       bench.io, [&] { return std::filesystem::exists(b.options.data_dir + "/promote"); }, 60s));
   REQUIRE(::kill(postmaster, SIGCONT) == 0);
-  REQUIRE(run_until(
-      bench.io, [&] { return outcome.has_value(); }, 200s));
+  REQUIRE(run_until(bench.io, [&] { return outcome.has_value(); }, 200s));
   CHECK_MESSAGE(outcome->has_value(), outcome->error().text());
 }
 

@@ -15,7 +15,7 @@ TEST_CASE("the agent keeps its lock between two servers, and checks for another 
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
   REQUIRE_OK(node.stop());
   FileDescriptor other(::open(node.options.data_dir.c_str(), O_RDONLY | O_CLOEXEC));
-  struct flock byte {};
+  struct flock byte{};
   byte.l_type = F_WRLCK;
   REQUIRE(::fcntl(other.get(), F_OFD_GETLK, &byte) == 0);
   REQUIRE(byte.l_type == F_RDLCK);

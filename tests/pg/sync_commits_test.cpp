@@ -63,9 +63,7 @@ class Client {
                "'client'") == "SyncRep";
   }
   bool returns() {
-    return run_until(
-               bench_.io, [&] { return committed.has_value(); }, 50s) &&
-           *committed;
+    return run_until(bench_.io, [&] { return committed.has_value(); }, 50s) && *committed;
   }
   std::optional<bool> committed;
 
@@ -110,8 +108,7 @@ TEST_CASE("synchronous commits: they wait as soon as the names are set") {
   REQUIRE(::kill(checkpointer, SIGCONT) == 0);
   REQUIRE_OK(primary.set(names));
   client.commit();
-  CHECK(run_until(
-      bench.io, [&] { return client.committed.has_value() || client.waits(); }, 50s));
+  CHECK(run_until(bench.io, [&] { return client.committed.has_value() || client.waits(); }, 50s));
   CHECK_FALSE(client.committed.has_value());
 
   // A new agent has not read the names from the server yet. It must not release the waiting commit.
@@ -373,8 +370,7 @@ TEST_CASE("synchronous commits: the agent soon accepts names that an operator ha
   bench.io.restart();
   bench.io.poll();
   bench.clock.ahead = 11s;
-  CHECK(run_until(
-      bench.io, [&] { return ended; }, 20s));
+  CHECK(run_until(bench.io, [&] { return ended; }, 20s));
   CHECK_FALSE(primary.commits.needs_look(true));
 }
 

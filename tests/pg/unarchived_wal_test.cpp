@@ -164,13 +164,12 @@ TEST_CASE("no call of a slow archive begins shortly before the time limit") {
   boost::asio::co_spawn(node.bench.io,
                         agent.unarchived.archive(node.bench.clock.now() + 5min, ""),
                         [&](const std::exception_ptr&, const Result<void>& out) { done = out; });
-  REQUIRE(run_until(
-      node.bench.io, [&] { return fs::exists(node.archive + "/" + segment(1)); }, 50s));
+  REQUIRE(
+      run_until(node.bench.io, [&] { return fs::exists(node.archive + "/" + segment(1)); }, 50s));
   node.bench.clock.ahead += 2min;
   std::ofstream{gate}.flush();
   fs::remove(gate);
-  REQUIRE(run_until(
-      node.bench.io, [&] { return done.has_value(); }, 50s));
+  REQUIRE(run_until(node.bench.io, [&] { return done.has_value(); }, 50s));
   CHECK(node.is_archived(segment(1)));
   CHECK_FALSE(fs::exists(node.archive + "/" + segment(2)));
 }

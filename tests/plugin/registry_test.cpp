@@ -168,14 +168,12 @@ TEST_CASE("a plug-in that hangs delays no deadline, gets few threads, and its la
     memory.records["service/hanging"].second = "of another writer";
   }
   memory.hang(false);
-  REQUIRE(run_until(
-      io, [&] { return memory.hanging_calls() == 0; }, 30s));
+  REQUIRE(run_until(io, [&] { return memory.hanging_calls() == 0; }, 30s));
   const auto seen = run(io, store.read(dcs::Freshness::linearizable, clock.now() + 30s));
   CHECK(seen.value().find("key")->value == "before");
   CHECK(put("after", 30s).has_value());
   // The further handles close without a further call: one stays for renewals, and one for the rest.
-  CHECK(run_until(
-      io, [&] { return memory.handles == 2; }, 30s));
+  CHECK(run_until(io, [&] { return memory.handles == 2; }, 30s));
 }
 
 }  // namespace spilo::test

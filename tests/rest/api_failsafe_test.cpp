@@ -247,8 +247,7 @@ TEST_CASE("rest api over real sockets: HttpPeers asks a node whose store is down
     CHECK(has(refused->body(), "the configuration was not changed: the store does not answer"));
   }
   (*server)->stop(1s);
-  CHECK(test::run_until(
-      io, [&] { return ended; }, 10s));
+  CHECK(test::run_until(io, [&] { return ended; }, 10s));
   net::HttpPeers peers(io.get_executor(), clock, net::HttpPeersOptions());
   const auto gone = test::run(io, peers.probe(NodeName("n2"), url, clock.now() + 5s), 20s);
   CHECK(!gone->reachable);

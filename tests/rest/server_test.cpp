@@ -77,8 +77,7 @@ struct ServerFixture {
   }
   ~ServerFixture() {
     if (!ended) server->stop(0ms);
-    CHECK(test::run_until(
-        io, [this] { return ended; }, 60s));
+    CHECK(test::run_until(io, [this] { return ended; }, 60s));
     CHECK(server->connections() == 0);
   }
   // Sends `text`, then returns everything that the server sends until it closes the connection.
@@ -244,8 +243,7 @@ TEST_CASE("rest server: a change is not carried out after its client has given u
     std::string out;
     bool done = false;
     asio::async_read(socket, asio::dynamic_buffer(out), [&done](auto, auto) { done = true; });
-    REQUIRE(test::run_until(
-        f.io, [&done] { return done; }, 60s));
+    REQUIRE(test::run_until(f.io, [&done] { return done; }, 60s));
     return out;
   };
   // The server does not run while this client waits for an answer, like a frozen agent.
@@ -307,8 +305,7 @@ TEST_CASE("rest server: a full server completes its requests, and a new client w
   auto busy = f.crowd(2, "GET /slow HTTP/1.1\r\n\r\n");
   CHECK(has(f.talk("GET /primary HTTP/1.0\r\n\r\n"), "HTTP/1.1 200 "));
   for (auto& socket : busy) {
-    REQUIRE(test::run_until(
-        f.io, [&] { return socket.available() > 0; }, 30s));
+    REQUIRE(test::run_until(f.io, [&] { return socket.available() > 0; }, 30s));
     std::string text;
     asio::read_until(socket, asio::dynamic_buffer(text), "done");
     CHECK(has(text, "HTTP/1.1 200 "));
@@ -357,20 +354,17 @@ TEST_CASE("rest server: stopping lets requests in flight end") {
   asio::co_spawn(f.io,
                  f.conversation("GET / HTTP/1.1\r\n\r\n"),
                  [&](std::exception_ptr, Result<std::string> said) { text = *said; });
-  REQUIRE(test::run_until(
-      f.io, [&] { return f.handler.handled == 1; }, 30s));
+  REQUIRE(test::run_until(f.io, [&] { return f.handler.handled == 1; }, 30s));
   f.server->stop(30s);
   const auto port = f.server->port();
-  REQUIRE(test::run_until(
-      f.io, [&] { return f.server->connections() == 1; }, 30s));
+  REQUIRE(test::run_until(f.io, [&] { return f.server->connections() == 1; }, 30s));
   // The port is free immediately: a new server can listen while the old one finishes its requests.
   HttpServerOptions options;
   options.port = port;
   CHECK(HttpServer::listen(f.io.get_executor(), f.clock, options, f.handler).has_value());
   CHECK(!f.ended);
   release = true;
-  CHECK(test::run_until(
-      f.io, [&] { return f.ended && !text.empty(); }, 30s));
+  CHECK(test::run_until(f.io, [&] { return f.ended && !text.empty(); }, 30s));
   CHECK(has(text, "the last word"));
   CHECK(has(text, "Connection: close"));
 }
@@ -387,11 +381,9 @@ TEST_CASE("rest server: stopping cancels what does not end in time") {
   asio::co_spawn(f.io,
                  f.conversation("GET / HTTP/1.1\r\n\r\n"),
                  [&](std::exception_ptr, Result<std::string> said) { text = *said; });
-  REQUIRE(test::run_until(
-      f.io, [&] { return f.handler.handled == 1; }, 30s));
+  REQUIRE(test::run_until(f.io, [&] { return f.handler.handled == 1; }, 30s));
   f.server->stop(50ms);
-  CHECK(test::run_until(
-      f.io, [&] { return f.ended && text != "?"; }, 30s));
+  CHECK(test::run_until(f.io, [&] { return f.ended && text != "?"; }, 30s));
   CHECK(cancelled);
   CHECK(text.empty());
 }
@@ -414,8 +406,7 @@ TEST_CASE("rest server: a port in use is reported before anything else") {
 TEST_CASE("rest server: a postmaster does not inherit the sockets") {
   ServerFixture f;
   const auto guest = f.connect();
-  REQUIRE(test::run_until(
-      f.io, [&] { return f.server->connections() == 1; }, 30s));
+  REQUIRE(test::run_until(f.io, [&] { return f.server->connections() == 1; }, 30s));
   int sockets = 0;
   for (const auto& entry : std::filesystem::directory_iterator("/proc/self/fd")) {
     const int fd = std::atoi(entry.path().filename().c_str());

@@ -228,7 +228,7 @@ TEST_CASE("verdict: a batch without its Sync keeps the answers that come with a 
 
 TEST_CASE("verdict: only a request that is known to be harmless runs again") {
   const Facts harmless{.has_evidence = true, .can_be_sent_again = true, .is_suspect = false};
-  const auto with = [&](auto Facts::*fact, auto value) {
+  const auto with = [&](auto Facts::* fact, auto value) {
     auto facts = harmless;
     facts.*fact = value;
     return outcome_of(facts);

@@ -11,7 +11,7 @@ wheel_packages=(python3-build python3-setuptools python3-wheel) # for libspilo/p
 basic_packages=(lld openssl curl python3 etcd-server libzookeeper-java default-jre-headless pgbouncer) # for tests/run.sh without an option
 # What tests/run.sh --full adds. The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves
 # out the one for etcd. So python3-etcd is in this list.
-full_packages=(clang-22 libclang-rt-22-dev clang-tidy-22 clang-format shellcheck mypy iproute2 iptables e2fsprogs mount haproxy locales pgbackrest
+full_packages=(clang-22 libclang-rt-22-dev clang-tidy-22 clang-format-22 shellcheck mypy iproute2 iptables e2fsprogs mount haproxy locales pgbackrest
   patroni python3-etcd python3-consul python3-kazoo python3-psycopg2 patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose
   php-cli php-pgsql black flake8 eslint python3-pip wal2json "${wheel_packages[@]}"
   mmdebstrap less nano systemd-container etcd-client "${pod_packages[@]}")

@@ -212,15 +212,11 @@ TEST_CASE("decide: an outage of the store with failsafe") {
        "race-promised",
        {}},
       {"a replica promises a leader without the store not to take the lock",
-       [](Case& c) {
-         c.facts.failsafe_questions = {{NodeName("n2"), {}, 0, {}, 9}};
-       },
+       [](Case& c) { c.facts.failsafe_questions = {{NodeName("n2"), {}, 0, {}, 9}}; },
        "secondary",
        {"reply 200 Accepted"}},
       {"a replica also gives a promise for a ttl that is longer than its own",
-       [](Case& c) {
-         c.facts.failsafe_questions = {{NodeName("n2"), 60s, 0, {}, 9}};
-       },
+       [](Case& c) { c.facts.failsafe_questions = {{NodeName("n2"), 60s, 0, {}, 9}}; },
        "secondary",
        {"reply 200 Accepted"}},
       {"a leader gives no promise to another leader",

@@ -352,9 +352,7 @@ TEST_CASE("decide: the revocation of a silent leader's lock") {
              [](Case& c) { c.cluster().read_started = t0 - 400ms; },
              {"read-cluster"}),
       unless("too few voters revoke no lock",
-             [](Case& c) {
-               c.cluster().sync.voters = {NodeName("n1"), NodeName("n4")};
-             }),
+             [](Case& c) { c.cluster().sync.voters = {NodeName("n1"), NodeName("n4")}; }),
       unless("a new grant ends the silence",
              [](Case& c) { c.memory.remembered.newest_grant = ++c.cluster().term.number; }),
       {"a voter that finds the leader silent fences itself without another question",

@@ -38,7 +38,7 @@ done < <(dirname "${python[@]}" | sort -u)
 mapfile -t node < <(find examples tests -name '*.js' | sort)
 # A Node.js that is not Debian's does not look for Debian's modules.
 NODE_PATH=/usr/share/nodejs:/usr/lib/nodejs eslint --format unix --no-eslintrc --config tests/tidy/eslint.json "${node[@]}" || bad=1
-[[ $(clang-format --version) != *' 14.'* ]] || clang-format --dry-run -Werror "${node[@]}" || bad=1
+clang-format-22 --dry-run -Werror "${node[@]}" || bad=1
 
 [ "$bad" = 0 ] && echo "scripts: ${#scripts[@]} shell, ${#python[@]} Python and ${#node[@]} Node.js scripts are right"
 exit "$bad"

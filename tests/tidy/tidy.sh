@@ -93,11 +93,12 @@ for program in examples/embedding/*.cpp; do
 done
 rule "nothing is left for later" '\b(TODO|FIXME|XXX)\b' "${all[@]}"
 
-# Each version of clang-format breaks lines in its own way. This project follows version 14, which is in Debian 12.
-if [[ $(clang-format --version) != *' 14.'* ]]; then
-  echo "tidy: the format is not checked, because this is not clang-format 14"
-elif ! unformatted=$(printf '%s\n' "${all[@]}" "${in_c[@]}" | xargs -P "$(nproc)" -n 30 clang-format --dry-run -Werror 2>&1); then
-  printf 'not as .clang-format says; `clang-format -i` on these mends it:\n%s\n\n' \
+# Each version of clang-format breaks lines in its own way, so only one version can check the format.
+if ! command -v clang-format-22 >/dev/null; then
+  printf 'the format check needs clang-format-22: install the package of that name\n\n'
+  bad=1
+elif ! unformatted=$(printf '%s\n' "${all[@]}" "${in_c[@]}" | xargs -P "$(nproc)" -n 30 clang-format-22 --dry-run -Werror 2>&1); then
+  printf 'not as .clang-format says; `clang-format-22 -i` on these mends it:\n%s\n\n' \
     "$(grep -oE '^[^:]+:[0-9]+' <<<"$unformatted" | sort -u | head -50)"
   bad=1
 fi

@@ -71,9 +71,7 @@ const std::vector<GiveWayRow> give_way_rows = {
      },
      GiveWay::parted},
     {"a cluster without a common timeline",
-     [](auto& f) {
-       f.outside_history = {{TimelineId{7}, Lsn{0x1000}}};
-     },
+     [](auto& f) { f.outside_history = {{TimelineId{7}, Lsn{0x1000}}}; },
      GiveWay::never},
     {"one that was left behind where we were promoted",
      [](auto& f) {

@@ -125,7 +125,6 @@ TEST_CASE("one lost handshake does not move the probes to a name's other address
       peers.handshake("localhost", lossy.local_endpoint().port(), clock.now() + 200ms),
       [&](const std::exception_ptr&, const Result<bool>&) { has_ended = true; });
   CHECK(answers());
-  REQUIRE(test::run_until(
-      io, [&] { return has_ended; }, 60s));
+  REQUIRE(test::run_until(io, [&] { return has_ended; }, 60s));
   CHECK(answers());
 }

@@ -81,8 +81,7 @@ TEST_CASE("background work keeps its owner alive until it is cancelled") {
   left.lock()->changed();
   CHECK(changes == 1);
   left.lock()->cancel();
-  CHECK(run_until(
-      io, [&] { return left.expired(); }, 60s));
+  CHECK(run_until(io, [&] { return left.expired(); }, 60s));
 }
 
 TEST_CASE("places: beside the data directory, or inside where an agent has begun there") {
@@ -256,10 +255,10 @@ TEST_CASE("files that pg_rewind changes are kept, and put back") {
   fs::create_hard_link(parts.path + "/global/pg_control", control);
   fs::remove_all(volume + "/PG_15");
   fs::remove(parts.path + "/pg_tblspc/7");
-  struct stat copy {};
+  struct stat copy{};
   REQUIRE(::stat((parts.places.kept_dir() + "/files/base/1").c_str(), &copy) == 0);
   REQUIRE(run(parts.io, kept.put_back()).has_value());
-  struct stat file {};
+  struct stat file{};
   REQUIRE(::stat((parts.path + "/base/1").c_str(), &file) == 0);
   CHECK(file.st_ino == copy.st_ino);  // a copy might not fit on the disk
   CHECK(read_file(parts.path + "/base/1").value() == "one");
@@ -286,8 +285,7 @@ TEST_CASE("long work on a disk is called off at its deadline") {
   const auto late = run(parts.io, pg::run_disk_work(parts.clock, work, parts.clock.now() + 1ms));
   REQUIRE(late.has_error());
   CHECK(late.error().is(errc::timed_out));
-  CHECK(run_until(
-      parts.io, [&] { return ended->load(); }, 60s));
+  CHECK(run_until(parts.io, [&] { return ended->load(); }, 60s));
 }
 
 TEST_CASE("cancelled work gives no warning") {
@@ -313,8 +311,7 @@ TEST_CASE("a disk that does not answer is reported when it answers again") {
   REQUIRE(writer >= 0);
   fs::remove(fifo);
   ::close(writer);
-  CHECK(run_until(
-      parts.io, [&] { return parts.changes == 1; }, 60s));
+  CHECK(run_until(parts.io, [&] { return parts.changes == 1; }, 60s));
   CHECK(run(parts.io, disk.answers(parts.clock.now() + 1h)).has_value());
 }
 
@@ -407,8 +404,7 @@ TEST_CASE("the server's log: a start while the log is shortened") {
   log.keep_small();
   const int fd = log.open();
   REQUIRE(fd >= 0);
-  CHECK(run_until(
-      parts.io, [&] { return fs::file_size(file) == 0; }, 60s));
+  CHECK(run_until(parts.io, [&] { return fs::file_size(file) == 0; }, 60s));
   const std::string_view text = "FATAL:  no room\n";
   CHECK(::write(fd, text.data(), text.size()) == static_cast<ssize_t>(text.size()));
   ::close(fd);

@@ -274,9 +274,8 @@ TEST_CASE("transactions for which the owners of the keys must be known") {
     return wire::needs_owners(t);
   };
   CHECK(needs([](dcs::Transaction& t) { t.put("a", "1"); }));
-  CHECK(needs([](dcs::Transaction& t) {
-    t.require("a", Condition::at(Version{1, 1})).put("a", "1");
-  }));
+  CHECK(needs(
+      [](dcs::Transaction& t) { t.require("a", Condition::at(Version{1, 1})).put("a", "1"); }));
   CHECK_FALSE(
       needs([](dcs::Transaction& t) { t.require("a", Condition::absent()).put("a", "1"); }));
   CHECK_FALSE(needs([](dcs::Transaction& t) { t.put("a", "1", Binding::session).erase("b"); }));

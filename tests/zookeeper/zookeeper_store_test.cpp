@@ -113,8 +113,7 @@ TEST_CASE("a renewal that the server received late extends the lease only after 
   REQUIRE(w.renew(store, ttl).has_value());
   proxy.pass();
   // The next renewal comes a third of the ttl after the late one.
-  run_until(
-      w.io, [&] { return w.clock.now() >= late + ttl / 3; }, 10s);
+  run_until(w.io, [&] { return w.clock.now() >= late + ttl / 3; }, 10s);
   const auto renewed = w.renew(store, ttl);
   REQUIRE_MESSAGE(renewed.has_value(), renewed.error().text());
   CHECK(renewed->valid_until >= late + ttl);
@@ -130,8 +129,7 @@ TEST_CASE("a renewal after a quarter of the ttl extends the lease from the previ
   const auto previous = w.clock.now();
   REQUIRE(w.renew(store, 8s).has_value());
   const auto due = w.in(2s);
-  run_until(
-      w.io, [&] { return w.clock.now() >= due; }, 30s);
+  run_until(w.io, [&] { return w.clock.now() >= due; }, 30s);
   const auto lease = w.renew(store, 8s);
   REQUIRE_MESSAGE(lease.has_value(), lease.error().text());
   CHECK(lease->valid_until >= previous + 8s);
@@ -517,9 +515,7 @@ TEST_CASE("if a store is destroyed during operations, they end, and nothing is u
     w.io.restart();
     for (int i = 0; i < round * 3; ++i) w.io.poll_one();
     w.forget_last();
-    CHECK_MESSAGE(run_until(
-                      w.io, [&] { return ended == 5; }, 60s),
-                  round << ": " << ended);
+    CHECK_MESSAGE(run_until(w.io, [&] { return ended == 5; }, 60s), round << ": " << ended);
   }
 }
 

@@ -34,8 +34,7 @@ Error refusal(const net::HttpRequest& request, const net::HttpResponse& response
                           target.substr(0, target.find('?')),
                           response.status(),
                           status ? status->get_string("message") : response.body().substr(0, 200));
-  std::ranges::replace_if(
-      text, [](unsigned char letter) { return letter < ' '; }, ' ');
+  std::ranges::replace_if(text, [](unsigned char letter) { return letter < ' '; }, ' ');
   switch (response.status()) {
     case 401:
     case 403:

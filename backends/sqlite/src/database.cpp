@@ -21,7 +21,7 @@ std::pair<FileId, FileId> ids_of_log(sqlite3* handle) {
 
 // A snapshot of a volume has the same inodes, so the device counts, too.
 FileId id_of(const std::string& path) {
-  struct stat seen {};
+  struct stat seen{};
   return ::stat(path.c_str(), &seen) == 0 ? FileId{seen.st_dev, seen.st_ino} : FileId{};
 }
 

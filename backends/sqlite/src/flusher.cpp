@@ -31,7 +31,7 @@ class Log {
   // harm here, because SQLite has no locks on the log file itself.
   error_code flush(const std::string& file) {
     const FileDescriptor log(::open((file + "-wal").c_str(), O_RDONLY | O_CLOEXEC));
-    struct stat seen {};
+    struct stat seen{};
     if (!log || ::fstat(log.get(), &seen) != 0 || ::fdatasync(log.get()) != 0) return last_error();
     // After a power failure the directory must still contain a newly created log, so flush the
     // directory as well.

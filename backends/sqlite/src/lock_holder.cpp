@@ -25,7 +25,7 @@ std::string command_of(const std::string& pid) {
 // Reads the kernel's list of locks. F_GETLK would need a descriptor of the file. When the process
 // closed this descriptor, it would lose all its locks on the file, including SQLite's.
 std::string lock_holder(const std::string& file) {
-  struct stat seen {};
+  struct stat seen{};
   if (::stat((file + "-shm").c_str(), &seen) != 0) return "another process";
   const auto inode = fmt::format(":{}", seen.st_ino);
   std::ifstream locks("/proc/locks");

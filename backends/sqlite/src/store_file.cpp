@@ -209,7 +209,7 @@ StoreFile::~StoreFile() = default;
 
 Error StoreFile::cannot_open(const SqlFailure& failure) const {
   const std::string folder = folder_of(file_);
-  struct stat seen {};
+  struct stat seen{};
   if (::stat(folder.c_str(), &seen) != 0) {
     const int failed = errno;
     return Error(
@@ -353,7 +353,7 @@ void StoreFile::close_and_keep_log() {
 void StoreFile::shut_out_others() const {
   for (const char* suffix : {"", "-wal", "-shm", "-wake"}) {
     const auto path = file_ + suffix;
-    struct stat seen {};
+    struct stat seen{};
     if (::lstat(path.c_str(), &seen) != 0 || !S_ISREG(seen.st_mode)) continue;
     if ((seen.st_mode & S_IRWXO) != 0 && ::chmod(path.c_str(), seen.st_mode & 0770) != 0)
       log_.error("{0}: other users have access, and chmod fails: {1}. Run `chmod o= {0}` as root",

@@ -18,8 +18,8 @@ namespace asio = boost::asio;
 namespace {
 
 bool leads_to(const std::string& path, int descriptor) {
-  struct stat named {};
-  struct stat opened {};
+  struct stat named{};
+  struct stat opened{};
   return ::stat(path.c_str(), &named) == 0 && ::fstat(descriptor, &opened) == 0 &&
          named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
 }

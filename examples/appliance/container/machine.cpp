@@ -66,7 +66,7 @@ Facts read_facts() {
   out.address = first_address();
   out.memory_mib = memory_mib();
   out.processors = processors();
-  struct statvfs shared {};
+  struct statvfs shared{};
   if (::statvfs("/dev/shm", &shared) == 0)
     out.shared_memory_mib = static_cast<std::int64_t>(
         (shared.f_blocks * shared.f_frsize + 1048575) >> 20);  // rounded up: 0 means "not known"
@@ -75,8 +75,8 @@ Facts read_facts() {
 }
 
 bool is_in_image(const std::string& directory) {
-  struct statx place {};
-  struct statx root {};
+  struct statx place{};
+  struct statx root{};
   return ::statx(AT_FDCWD, directory.c_str(), 0, STATX_MNT_ID, &place) == 0 &&
          ::statx(AT_FDCWD, "/", 0, STATX_MNT_ID, &root) == 0 &&
          (place.stx_mask & STATX_MNT_ID) != 0 && place.stx_mnt_id == root.stx_mnt_id;

@@ -33,7 +33,7 @@ class Follower {
   Follower(std::string path, bool json) : path_(std::move(path)), json_(json) {
     // Start at the end of the file, because an earlier run of the container has already copied the
     // lines before it.
-    struct stat info {};
+    struct stat info{};
     if (::stat(path_.c_str(), &info) == 0) {
       at_ = info.st_size;
       inode_ = info.st_ino;
@@ -43,7 +43,7 @@ class Follower {
   // Copies at most PIPE_BUF bytes. If poll() says that a pipe is writable, a write of this size
   // does not block. Returns true if there might be more to copy.
   bool copy() {
-    struct stat info {};
+    struct stat info{};
     if (::stat(path_.c_str(), &info) != 0) return false;
     if (info.st_ino != inode_) {
       fd_.reset();

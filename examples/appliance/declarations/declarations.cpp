@@ -47,8 +47,7 @@ class DeclarationReader {
   }
 
   static std::string one_line_name(std::string path) {
-    std::ranges::replace_if(
-        path, [](unsigned char letter) { return letter < ' '; }, '?');
+    std::ranges::replace_if(path, [](unsigned char letter) { return letter < ' '; }, '?');
     return path;
   }
 

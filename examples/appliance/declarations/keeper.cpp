@@ -23,7 +23,7 @@ using namespace std::chrono_literals;
 std::string versions_of(const std::vector<std::string>& files) {
   std::string out;
   for (const auto& file : files) {
-    struct stat info {};
+    struct stat info{};
     ::stat(file.c_str(), &info);
     out += fmt::format(
         "{} {} {}.{}\n", info.st_ino, info.st_size, info.st_ctim.tv_sec, info.st_ctim.tv_nsec);

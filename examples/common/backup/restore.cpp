@@ -69,21 +69,21 @@ struct OptionReader {
   const std::string& value;
 
   const char* operator()(std::monostate /*ignored*/) const { return nullptr; }
-  const char* operator()(std::string RestoreOptions::*field) const {
+  const char* operator()(std::string RestoreOptions::* field) const {
     out.*field = value;
     return nullptr;
   }
-  const char* operator()(std::int64_t RestoreOptions::*field) const {
+  const char* operator()(std::int64_t RestoreOptions::* field) const {
     const auto* end = value.data() + value.size();
     const auto read = std::from_chars(value.data(), end, out.*field);
     return read.ec == std::errc() && read.ptr == end ? nullptr : "a whole number";
   }
-  const char* operator()(bool RestoreOptions::*field) const {
+  const char* operator()(bool RestoreOptions::* field) const {
     const auto flag = flag_of(value);
     out.*field = flag.value_or(false);
     return flag ? nullptr : "yes or no";
   }
-  const char* operator()(Role RestoreOptions::*field) const {
+  const char* operator()(Role RestoreOptions::* field) const {
     out.*field = value == "new" ? Role::empty_cluster : Role::replica;
     return value == "new" || value == "replica" ? nullptr : "replica or new";
   }

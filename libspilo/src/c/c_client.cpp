@@ -186,7 +186,9 @@ int spilo_client_watch(spilo_client* client,
     const auto gate = std::make_shared<std::mutex>();
     const std::lock_guard closed(*gate);
     const auto tell = [gate, on_change, context](const Expected<Client::State>& seen) {
-      { const std::lock_guard passed(*gate); }
+      {
+        const std::lock_guard passed(*gate);
+      }
       tell_change(on_change, context, seen);
     };
     static_cast<Client::Watch&>(*handle) = value_of(given(client, "client")->watch(tell));

@@ -35,7 +35,7 @@ Result<std::string> read_file(const std::string& path) {
 }
 
 bool readable_by_everybody(const std::string& path) {
-  struct stat status {};
+  struct stat status{};
   return ::stat(path.c_str(), &status) == 0 && (status.st_mode & S_IROTH) != 0;
 }
 

@@ -56,7 +56,7 @@ Result<std::vector<Path>> plugin_folders() {
 Result<void> check_plugin_owners(const Path& file) {
   const uid_t process_owner = assumed_account() != nullptr ? 0 : ::geteuid();
   for (auto path = file; path != path.root_path(); path = path.parent_path()) {
-    struct stat seen {};
+    struct stat seen{};
     if (::stat(path.c_str(), &seen) != 0)
       return Error(errc::denied, fmt::format("{}: {}", path.string(), std::strerror(errno)));
     if (seen.st_uid != 0 && seen.st_uid != process_owner)

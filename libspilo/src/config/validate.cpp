@@ -152,7 +152,7 @@ class Machine {
   void check_data_dir() {
     const std::string& dir = config_.node->postgresql.data_dir;
     const std::string path = "postgresql.data_dir";
-    struct stat status {};
+    struct stat status{};
     if (::stat(dir.c_str(), &status) != 0) {
       if (errno == ENOENT) return check_creatable(path, dir);
       return report_.error(path,

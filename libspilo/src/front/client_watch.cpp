@@ -109,10 +109,9 @@ Expected<Client::Watch> Client::watch_into(const Changes& changes, std::uint64_t
   auto& watch = *(out.impl_ = std::make_unique<Watch::Impl>());
   watch.changes = changes.impl_;
 
-  const auto begun =
-      watch.subscription.begin(impl_->settings.store, [&watch, tag](const auto& state) {
-        watch.changes->put(&watch, {tag, state});
-      });
+  const auto begun = watch.subscription.begin(
+      impl_->settings.store,
+      [&watch, tag](const auto& state) { watch.changes->put(&watch, {tag, state}); });
   if (!begun) return begun.error();
   return out;
 } catch (const std::runtime_error& error) {

@@ -144,8 +144,8 @@ struct LeaderElection::Impl {
     shown.change([](State& state) { state.phase = Phase::stopped; });
     // This also happens if the call below is given up before it begins.
     worker.post([this] { election->stop(); });
-    auto left = worker.call<void>(
-        limit, [this](TimePoint deadline) { return leave(deadline); }, cancelled);
+    auto left =
+        worker.call<void>(limit, [this](TimePoint deadline) { return leave(deadline); }, cancelled);
     if (left || cancelled == nullptr || !*cancelled) return left;
     return Failure{Code::ambiguous,
                    "the call was cancelled, but the participant has left; its lock is free at the "

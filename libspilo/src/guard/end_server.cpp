@@ -378,7 +378,7 @@ bool is_orphan_of(int pid, int parent, const DirectoryId& id) noexcept {
 // server works. The path on its command line does not help: looking at a path can block, if it leads
 // to a file server that does not answer.
 bool is_hidden_server_process(int pid, const DirectoryId& id) noexcept {
-  struct stat info {};
+  struct stat info{};
   if (::stat(ProcPath(pid, "").text, &info) != 0 || info.st_uid != ::geteuid()) return false;
   const auto [state, parent] = status_of(pid);
   if (state == 'Z' || !runs_postgres(pid)) return false;
@@ -388,7 +388,7 @@ bool is_hidden_server_process(int pid, const DirectoryId& id) noexcept {
 }  // namespace
 
 int directory_id(const char* data_dir, DirectoryId& id) noexcept {
-  struct statx info {};
+  struct statx info{};
   if (::statx(
           AT_FDCWD, data_dir, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO | STATX_BTIME, &info) != 0)
     return errno;
@@ -429,7 +429,7 @@ bool is_hidden(int pid) noexcept {
   char nowhere;
   if (pid <= 0 || ::readlink(ProcPath(pid, "cwd").text, &nowhere, 1) >= 0) return false;
   const int error = errno;
-  struct stat info {};
+  struct stat info{};
   const bool visible = ::stat(ProcPath(pid, "").text, &info) == 0;
   // A process of another user is no server of ours: then kill() fails.
   if (::kill(pid, 0) != 0) return false;

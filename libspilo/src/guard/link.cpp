@@ -24,8 +24,8 @@ namespace {
 bool guards_here(const std::string& folder,
                  const std::string& guarded,
                  const std::string& data_dir) {
-  struct stat theirs {};
-  struct stat ours {};
+  struct stat theirs{};
+  struct stat ours{};
   if (::stat((folder + "ns/pid").c_str(), &theirs) == 0 &&
       ::stat("/proc/self/ns/pid", &ours) == 0 && theirs.st_ino != ours.st_ino)
     return false;
@@ -53,7 +53,7 @@ std::optional<Link> look_at(int pid, const std::string& data_dir) {
   link.process.reset(open_pidfd(pid));
   const std::string path = folder + fmt::format("fd/{}", page_fd);
   const FileDescriptor memory(::open(path.c_str(), O_RDWR | O_CLOEXEC));
-  struct stat info {};
+  struct stat info{};
   if (!memory && (errno == EACCES || errno == EPERM)) {
     const bool ours = ::stat(folder.c_str(), &info) == 0 && info.st_uid == ::geteuid() &&
                       guarded == data_dir && shares_our_processes(folder) &&

@@ -326,7 +326,7 @@ void detach() noexcept {
   const int null = ::open("/dev/null", O_RDWR);
   for (int fd = 0; fd <= 2 && null >= 0; ++fd) ::dup2(null, fd);
   ::fcntl(page_fd, F_SETFD, FD_CLOEXEC);
-  struct sigaction ignore {};
+  struct sigaction ignore{};
   ignore.sa_handler = SIG_IGN;
   for (const int signal : {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGPIPE, SIGUSR2, SIGTSTP, SIGTTOU})
     ::sigaction(signal, &ignore, nullptr);

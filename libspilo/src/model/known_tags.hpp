@@ -13,10 +13,10 @@ namespace spilo {
 // tag with the field `nofailover` excludes its member from elections.
 struct FlagTag {
   std::string_view name;
-  bool Tags::*field;
+  bool Tags::* field;
   // A tag with a number. If the flag is not written, a number of 0 or less sets it.
   std::string_view priority_name = {};
-  int Tags::*priority = nullptr;
+  int Tags::* priority = nullptr;
 };
 
 inline constexpr FlagTag flag_tags[] = {

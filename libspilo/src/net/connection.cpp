@@ -40,7 +40,7 @@ bool is_literal(const std::string& host) {
 }
 
 std::string file_state(const std::string& path) {
-  struct stat status {};
+  struct stat status{};
   if (path.empty() || ::stat(path.c_str(), &status) != 0) return path + "|-;";
   return fmt::format("{}|{}.{}.{}.{};",
                      path,

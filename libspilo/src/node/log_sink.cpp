@@ -166,7 +166,7 @@ class File {
     fd_.reset(::open(path_.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0666));
     if (!fd_) return tell();
     if (options_.mode != 0) ::fchmod(fd_.get(), static_cast<mode_t>(options_.mode));
-    struct stat info {};
+    struct stat info{};
     ::fstat(fd_.get(), &info);
     written_ = info.st_size;
   }

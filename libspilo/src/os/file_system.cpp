@@ -47,7 +47,7 @@ constexpr std::pair<unsigned long, std::string_view> magic_numbers[] = {{0x6969,
 }  // namespace
 
 MountedFileSystem file_system_of(const std::string& path) {
-  struct statfs info {};
+  struct statfs info{};
   if (::statfs(path.c_str(), &info) != 0) return {};
   const auto number = static_cast<unsigned long>(info.f_type) & 0xFFFFFFFF;
   const auto known =
@@ -55,7 +55,7 @@ MountedFileSystem file_system_of(const std::string& path) {
   if (known != std::end(magic_numbers)) return {std::string(known->second), {}};
   // Look for the type in the list of mounts. All FUSE file systems have the same number, and the
   // numbers of some other types are not known.
-  struct statx about {};
+  struct statx about{};
   const bool has_id = ::statx(AT_FDCWD, path.c_str(), 0, STATX_MNT_ID, &about) == 0 &&
                       (about.stx_mask & STATX_MNT_ID) != 0;
   std::ifstream mounts("/proc/self/mountinfo");
@@ -86,7 +86,7 @@ bool is_shared_between_machines(const MountedFileSystem& mounted) noexcept {
 }
 
 bool is_mounted_file(const std::string& path) noexcept {
-  struct statx about {};
+  struct statx about{};
   return ::statx(AT_FDCWD, path.c_str(), 0, STATX_TYPE, &about) == 0 && S_ISREG(about.stx_mode) &&
          (about.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 }

@@ -16,7 +16,7 @@ std::string own_search_path() {
 
 std::string find_executable(const std::string& name, std::string_view search_path) {
   const auto runs = [](const std::string& file) {
-    struct stat info {};
+    struct stat info{};
     return ::stat(file.c_str(), &info) == 0 && S_ISREG(info.st_mode) &&
            ::access(file.c_str(), X_OK) == 0;
   };

@@ -23,7 +23,7 @@ constexpr auto same_change_within = std::chrono::minutes(10);
 
 struct TextField {
   const char* name;
-  std::string Entry::*member;
+  std::string Entry::* member;
   std::size_t bytes_max;
 };
 constexpr TextField text_fields[] = {{"kind", &Entry::kind, 20},

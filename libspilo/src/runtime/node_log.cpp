@@ -99,7 +99,7 @@ void NodeLog::tell_shared_addresses() {
   const auto& cluster = machine.facts().cluster;
   if (!cluster) return;
   // Returns the member to report now. Empty: none, or it was reported before.
-  const auto find_new = [&](NodeName& told, std::string Member::*address, const std::string& own) {
+  const auto find_new = [&](NodeName& told, std::string Member::* address, const std::string& own) {
     const auto other = std::ranges::find_if(cluster->members, [&](const Member& member) {
       return member.name != identity.node && !own.empty() && member.*address == own;
     });

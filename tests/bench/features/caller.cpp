@@ -20,7 +20,7 @@ T must(spilo::Expected<T> result) {
 }
 
 template <class Item>
-std::string each(const std::vector<Item>& items, std::string Item::*field) {
+std::string each(const std::vector<Item>& items, std::string Item::* field) {
   std::string line;
   for (const auto& item : items) line += item.*field + ' ';
   return line;

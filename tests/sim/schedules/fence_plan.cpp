@@ -68,7 +68,7 @@ constexpr FenceFault silence_faults[] = {
 
 // A mistake does harm only with certain faults, so each schedule with this mistake has these.
 struct FencePlant {
-  bool Mistake::*mistake;
+  bool Mistake::* mistake;
   std::string_view name;
   std::initializer_list<std::string_view> faults;
 };

@@ -21,7 +21,7 @@ using upgrade::Record;
 constexpr Duration to_record_an_upgrade = 60s;
 
 std::vector<std::string> findings_of(const Record& record,
-                                     std::vector<std::string> upgrade::Report::*kind) {
+                                     std::vector<std::string> upgrade::Report::* kind) {
   using Finding = std::pair<std::string, std::set<std::string>>;
   std::vector<Finding> found;
   for (const auto& [name, report] : record.members)

@@ -92,7 +92,7 @@ class LockRun {
                   lock_election(store, command.ttl),
                   listener()) {
     for (const int number : {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGTSTP}) {
-      struct sigaction present {};
+      struct sigaction present{};
       ::sigaction(number, nullptr, &present);
       if (present.sa_handler != SIG_IGN) signals_.add(number);
     }

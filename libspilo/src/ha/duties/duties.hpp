@@ -42,7 +42,7 @@ bool keeps_copies(const Situation& s, const NodeName& node, const Tags& tags);
 // Returns the next value of ClusterStatus::unlisted_slots.
 std::vector<LogicalSlot> unlisted_slots(const Situation& s);
 // Returns this position of each copied logical slot that this server has, by slot name.
-std::map<std::string, Lsn> logical_positions(const Situation& s, Lsn LogicalSlot::*position);
+std::map<std::string, Lsn> logical_positions(const Situation& s, Lsn LogicalSlot::* position);
 // Returns the next value of ClusterStatus::lost_slots.
 std::map<std::string, TimelineId> lost_slots(const Situation& s);
 // Returns the logical slots of which this replica has no copy. It gets them when it starts.

@@ -236,7 +236,7 @@ bool keeps_copies(const Situation& s, const NodeName& node, const Tags& tags) {
   }
 }
 
-std::map<std::string, Lsn> logical_positions(const Situation& s, Lsn LogicalSlot::*position) {
+std::map<std::string, Lsn> logical_positions(const Situation& s, Lsn LogicalSlot::* position) {
   std::map<std::string, Lsn> out;
   for (const auto& slot : permanent_logical(s))
     if (const auto* here = named(s, slot.name);

@@ -93,10 +93,11 @@ bool copy_slots(Plan& plan) {
                          : TimePoint{};
   const auto at = std::max(since + first_delay(plan, missing) + turn_of(plan) * turn, again);
   // Wait while another member restarts, but only for a limited time: its recovery may take hours.
-  const bool one_restarts = plan.now < since + copy_pause &&
-                            std::ranges::any_of(plan.cluster->members, [](const Member& one) {
-                              return one.state == "restarting" || one.state == "starting";
-                            });
+  const bool one_restarts =
+      plan.now < since + copy_pause &&
+      std::ranges::any_of(
+          plan.cluster->members,
+          [](const Member& one) { return one.state == "restarting" || one.state == "starting"; });
   if (plan.waits_until(at) || one_restarts) return false;
   if (sync::leave_sync(plan))
     return plan.say("restarting for a copy of logical slots once no commit waits for this standby");

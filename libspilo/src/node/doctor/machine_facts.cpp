@@ -88,8 +88,8 @@ std::optional<double> slew_after(const std::string& file, std::optional<double> 
 std::string volume_of(const std::string& path) {
   std::error_code failed;
   auto top = std::filesystem::canonical(path, failed);
-  struct stat own {};
-  struct stat above {};
+  struct stat own{};
+  struct stat above{};
   if (failed || ::stat(top.c_str(), &own) != 0) return {};
   while (top != "/" && ::stat(top.parent_path().c_str(), &above) == 0 && above.st_dev == own.st_dev)
     top = top.parent_path();
@@ -105,7 +105,7 @@ std::set<std::string> volumes_of_data(const std::string& data_dir) {
 
 // PostgreSQL can't use the blocks that are reserved for root, so they do not count.
 std::optional<int> percent_used(const std::string& volume) {
-  struct statvfs disk {};
+  struct statvfs disk{};
   if (::statvfs(volume.c_str(), &disk) != 0) return std::nullopt;
   const auto used = disk.f_blocks - disk.f_bfree;
   const auto usable = used + disk.f_bavail;

@@ -122,16 +122,12 @@ class LocalUpgradeHost final : public UpgradeHost {
       return flushed.has_error() ? flushed : files.mark("linked");
     });
   }
-  bool is_linked() const override {
-    return pg::exists(space().path("linked"));
-  }
+  bool is_linked() const override { return pg::exists(space().path("linked")); }
 
  private:
   using Step = std::function<Result<void>(const pg::Workspace&)>;
 
-  pg::Workspace space() const {
-    return {node_.config.node->postgresql, node_.clock.wall_now()};
-  }
+  pg::Workspace space() const { return {node_.config.node->postgresql, node_.clock.wall_now()}; }
 
   Async<void> on_disk(Step step) const {
     return pg::run_disk_work(

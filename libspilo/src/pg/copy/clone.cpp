@@ -51,7 +51,7 @@ Async<void> PgController::Impl::has_room_for_copy(ha::Upstream upstream) {
   const auto cleaned = co_await copy.clean_leftovers();
   if (cleaned.has_error()) co_return cleaned.error();
   const auto size = co_await others.data_size(std::move(upstream));
-  struct statvfs disk {};
+  struct statvfs disk{};
   const bool known = ::statvfs(parent_of(places.new_dir()).c_str(), &disk) == 0;
   const auto room = static_cast<std::uint64_t>(disk.f_bavail) * disk.f_frsize;
   if (size.has_error() || !known || room >= *size) co_return Result<void>{};

@@ -45,7 +45,7 @@ bool is_program(const DirectoryMethod& method) {
 bool written_since(const std::string& directory, WallTime since) {
   namespace fs = std::filesystem;
   const auto is_new = [since](const fs::path& path) {
-    struct stat info {};
+    struct stat info{};
     return ::lstat(path.c_str(), &info) == 0 &&
            info.st_ctim.tv_sec >=
                std::chrono::floor<std::chrono::seconds>(since).time_since_epoch().count();

@@ -25,7 +25,7 @@ void add_method_files(const std::string& directory,
     if (!in_copy && (path == places.data_dir() || path.starts_with(places.beside() + ".") ||
                      path.starts_with(places.given_data_dir() + ".")))
       continue;
-    struct stat info {};
+    struct stat info{};
     if (::lstat(path.c_str(), &info) != 0) continue;
     if (S_ISLNK(info.st_mode)) {
       out.links.push_back(path);

@@ -323,7 +323,7 @@ std::string NewCopy::last_writer() const {
 bool NewCopy::program_unfinished() const {
   if (last_writer().empty()) return false;
   // The marker was written before the program began. A person may have moved a cluster here since.
-  struct stat info {};
+  struct stat info{};
   return ::stat(places_.rewinding_marker().c_str(), &info) == 0 &&
          !has_cluster_below(WallTime(std::chrono::seconds(info.st_mtim.tv_sec)));
 }

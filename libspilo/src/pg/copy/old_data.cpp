@@ -20,7 +20,7 @@ namespace {
 
 // All members are 0 after an error.
 struct stat status_of(const std::string& path) {
-  struct stat info {};
+  struct stat info{};
   if (::stat(path.c_str(), &info) != 0) return {};
   return info;
 }

@@ -50,7 +50,7 @@ Result<void> add_tls_record(std::ostream& out,
                             const std::string& data_dir,
                             const std::string& name) {
   const auto path = data_dir + "/" + name;
-  struct stat info {};
+  struct stat info{};
   if (::lstat(path.c_str(), &info) != 0) return {};
   if (S_ISDIR(info.st_mode)) {
     for (const auto& entry : names_in(path)) {

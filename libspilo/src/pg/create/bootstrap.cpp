@@ -37,7 +37,7 @@ Result<void> update_backup_marker(const Places& places,
                                   const NewCopy& copy,
                                   DataDirectory& data,
                                   bool failed) {
-  struct stat info {};
+  struct stat info{};
   if (::stat(places.creating_marker().c_str(), &info) != 0) return {};
   if (failed) end_writers_of(places.new_dir());
   // The files of an interrupted copy count as an empty data_dir only while they have their own marker.

@@ -45,7 +45,7 @@ Result<void> drop_inherited_cleanup(const PgOptions& options, const Logger& log)
   if (!is_set) return {};
   const auto text = read_file(path);
   if (text.has_error()) return text.error();
-  struct stat file {};
+  struct stat file{};
   if (::stat(path.c_str(), &file) != 0) return file_error("stat", path);
   log.warning(
       "ignoring the backup's {}. If the replicas need it, set it in postgresql.recovery_conf",
@@ -163,7 +163,7 @@ void PgController::Impl::set_aside_unfinished() {
   const auto mark = read_file(places.creating_marker());
   if (mark.has_error() || *mark != in_place_mark) return;
   // The marker was written before the program began. So older data have come back since.
-  struct stat info {};
+  struct stat info{};
   if (::stat(places.creating_marker().c_str(), &info) != 0) return;
   // The program itself may have moved an older backup here. That backup still needs its recovery.
   if (!exists(options.data_dir + "/backup_label") &&

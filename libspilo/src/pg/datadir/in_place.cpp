@@ -99,7 +99,7 @@ Result<void> DataDirectory::finish_exchange() {
         return noted;
   }
   if (*plan == filling && exists(places_.new_dir())) {
-    struct stat info {};
+    struct stat info{};
     if (::stat(places_.new_dir().c_str(), &info) != 0 ||
         ::chmod(data_dir.c_str(), info.st_mode & 0750) != 0)
       return Error(errc::command_failed, error_text("change the mode of", data_dir));
@@ -136,7 +136,7 @@ Result<void> DataDirectory::mark_rewinding(bool begins) {
   const auto path = places_.data_dir() + "/PG_VERSION";
   const auto version = read_file(path);
   if (version.has_error()) return version.error();
-  struct stat info {};
+  struct stat info{};
   if (::stat(path.c_str(), &info) != 0)
     return Error(errc::command_failed, error_text("read", path));
   const auto first = version->substr(0, version->find('\n')) + "\n";
@@ -171,7 +171,7 @@ Result<void> DataDirectory::may_exchange() const {
   if (names.has_error()) return names.error();
   for (const auto& name : *names) {
     const auto path = places_.data_dir() + "/" + name;
-    struct stat info {};
+    struct stat info{};
     if (::lstat(path.c_str(), &info) != 0) continue;
     const bool fixed = S_ISDIR(info.st_mode) && !is_writable(path);
     const std::string_view why = fixed                  ? "can't be moved by this user"
@@ -196,7 +196,7 @@ Result<void> DataDirectory::may_rewind() const {
   if (names.has_error()) return names.error();
   for (const auto& name : *names) {
     const auto path = places_.inside() + "/" + name;
-    struct stat info {};
+    struct stat info{};
     if (::lstat(path.c_str(), &info) == 0 && S_ISDIR(info.st_mode))
       return Error(
           errc::conflict,

@@ -25,7 +25,7 @@ namespace {
 
 // Returns the number of the namespace to which a link such as /proc/1/ns/pid leads. 0: unknown.
 off_t namespace_at(const char* link) noexcept {
-  struct stat info {};
+  struct stat info{};
   return ::stat(link, &info) == 0 ? static_cast<off_t>(info.st_ino) : 0;
 }
 
@@ -62,7 +62,7 @@ bool has_writer_in(const std::string& directory) {
                                                zfs_magic,
                                                TMPFS_MAGIC,
                                                OVERLAYFS_SUPER_MAGIC};
-  struct statfs disk {};
+  struct statfs disk{};
   if (::statfs(directory.c_str(), &disk) != 0 ||
       !std::ranges::contains(local, static_cast<std::uint32_t>(disk.f_type)))
     return false;

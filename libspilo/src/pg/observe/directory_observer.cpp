@@ -56,7 +56,7 @@ std::string access_problem(const std::string& path, std::optional<mode_t>& mode)
     return "PostgreSQL refuses to run as root, so the agent must not be root either: "
            "start it as the user that owns " +
            path;
-  struct stat info {};
+  struct stat info{};
   if (::stat(path.c_str(), &info) != 0) {
     if (errno == EIO || errno == ESTALE)
       return fmt::format("the file system of data_dir {} has failed ({}): check its volume",
@@ -100,7 +100,7 @@ std::string access_problem(const std::string& path, std::optional<mode_t>& mode)
 // gives the group this right each time it mounts the volume. Returns why the mode stays wrong, or nothing.
 std::string restrict_mode(const std::string& path, mode_t before, const Logger& log) {
   if ((before & 0027) == 0) return {};
-  struct stat info {};
+  struct stat info{};
   if (::chmod(path.c_str(), before & 0750) != 0 || ::stat(path.c_str(), &info) != 0 ||
       (info.st_mode & 0027) != 0)
     return fmt::format(
@@ -113,7 +113,7 @@ std::string restrict_mode(const std::string& path, mode_t before, const Logger& 
 }
 
 std::string file_id(const std::string& path) {
-  struct statx info {};
+  struct statx info{};
   if (::statx(AT_FDCWD, path.c_str(), AT_STATX_DONT_SYNC, STATX_INO | STATX_BTIME, &info) != 0)
     return {};
   // An inode does not identify a file for ever, because a new file can get the inode of a deleted
@@ -126,7 +126,7 @@ void look_at_disks(const std::string& data_dir, NodeView& view) {
   constexpr std::uint64_t next_writes = 1 << 20;
   constexpr std::uint64_t some_segments = 64 << 20;
   for (const auto& path : {data_dir, data_dir + "/pg_wal"}) {
-    struct statvfs disk {};
+    struct statvfs disk{};
     if (::statvfs(path.c_str(), &disk) != 0 || disk.f_blocks == 0) continue;
     const auto room = std::uint64_t{disk.f_bavail} * disk.f_frsize;
     view.disk_full |= room < next_writes;
@@ -143,7 +143,7 @@ void look_at_disks(const std::string& data_dir, NodeView& view) {
 // their identities, so add the device.
 std::string home_of(const std::string& data_dir) {
   const auto control = file_id(data_dir + "/global/pg_control");
-  struct statx place {};
+  struct statx place{};
   if (control.empty() || ::statx(AT_FDCWD, data_dir.c_str(), AT_STATX_DONT_SYNC, 0, &place) != 0)
     return {};
   const auto boot = read_file("/proc/sys/kernel/random/boot_id");

@@ -29,7 +29,7 @@ Result<void> list_sizes(const std::string& directory, const std::string& prefix,
   if (errno != 0) return file_error("read", directory);
   for (const auto& name : names) {
     const auto path = directory + "/" + name;
-    struct stat info {};
+    struct stat info{};
     if (prefix.empty() && name == "spilo") continue;  // the agent's own directory
     if (::stat(path.c_str(), &info) != 0 && errno != ENOENT) return file_error("examine", path);
     if (S_ISREG(info.st_mode)) out += fmt::format("{} {}{}\n", info.st_size, prefix, name);
@@ -156,7 +156,7 @@ Result<void> KeptCopies::restore_sizes() const {
 // Overwrites an existing file in place. If the file system can, the two files share their blocks.
 Result<void> KeptCopies::copy(const std::string& from, const std::string& to) const {
   const FileDescriptor source(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
-  struct stat info {};
+  struct stat info{};
   if (!source || ::fstat(source.get(), &info) != 0) return file_error("open", from);
   if (called_off_) return go_on();
   const FileDescriptor target(::open(to.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
@@ -202,7 +202,7 @@ Result<void> KeptCopies::make_place(const std::string& path) const {
 // Directories get the mode of the data directory, which may let a group read.
 Result<void> KeptCopies::make_directory(const std::string& path) const {
   if (exists(path)) return {};
-  struct stat top {};
+  struct stat top{};
   if (::stat(data_dir_.c_str(), &top) != 0) return file_error("examine", data_dir_);
   if (auto made = make_directory(parent_of(path)); made.has_error()) return made;
   if (called_off_) return go_on();

@@ -120,7 +120,7 @@ Async<bool> KeptFiles::keep(std::string listed) {
       co_return refuse(places_.kept_dir() + " can't be created");
   std::vector<std::string> directories;
   for (const auto& name : changed_files(listed)) {
-    struct stat info {};
+    struct stat info{};
     if (::lstat(fmt::format("{}/{}", places_.data_dir(), name).c_str(), &info) != 0) continue;
     if (S_ISDIR(info.st_mode)) {
       directories.push_back(name);
@@ -133,7 +133,7 @@ Async<bool> KeptFiles::keep(std::string listed) {
       bytes += static_cast<std::uint64_t>(info.st_size);
     }
   }
-  struct statvfs disk {};
+  struct statvfs disk{};
   const bool known = ::statvfs(places_.kept_dir().c_str(), &disk) == 0;
   const auto room = static_cast<std::uint64_t>(disk.f_bavail) * disk.f_frsize;
   // Do not require room for what pg_rewind writes: if the disk gets full, these files undo it.

@@ -17,7 +17,7 @@ struct RouterRole {
   // In postgresql.authentication. The setting spilo.KEY marks the role: unlike a comment, only a
   // superuser can give it to a role.
   const char* key;
-  Credentials PgOptions::*account;
+  Credentials PgOptions::* account;
   const char* function;
   const char* columns;
   const char* query;

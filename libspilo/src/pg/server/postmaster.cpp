@@ -40,7 +40,7 @@ bool is_blank(const Result<std::string>& text) {
 
 // Whether a postmaster may have just created this lock file, and has not written its content yet.
 bool is_new(const std::string& path) {
-  struct stat status {};
+  struct stat status{};
   return ::stat(path.c_str(), &status) != 0 || std::abs(std::time(nullptr) - status.st_mtime) < 10;
 }
 

@@ -116,7 +116,7 @@ int ServerLog::open_file() {
 
 int ServerLog::open() {
   const int out = open_file();
-  struct stat info {};
+  struct stat info{};
   begin_ = ::fstat(out, &info) == 0 ? static_cast<std::uint64_t>(info.st_size) : 0;
   started_at_s_ =
       std::chrono::floor<std::chrono::seconds>(clock_.wall_now()).time_since_epoch().count();
@@ -147,7 +147,7 @@ std::string ServerLog::collected_file() const {
 // Returns the errors that the logging collector has written since the server was started.
 std::string ServerLog::collected_words() const {
   const auto path = collected_file();
-  struct stat info {};
+  struct stat info{};
   if (::stat(path.c_str(), &info) != 0 || info.st_mtim.tv_sec < started_at_s_) return {};
   // The collector may write all messages of a day to this file, so do not read the whole file.
   constexpr off_t of_one_start = 8192;
@@ -212,7 +212,7 @@ std::optional<std::uintmax_t> ServerLog::size() const {
 // MB are kept in a second file if there is enough space.
 void ServerLog::keep_small() {
   constexpr off_t size_max = 64 << 20;
-  struct stat info {};
+  struct stat info{};
   if (clock_.now() < looked_at_ + 1min || shortening_ || background_.closed()) return;
   looked_at_ = clock_.now();
   if (::stat(path().c_str(), &info) != 0 || info.st_size <= size_max) return;

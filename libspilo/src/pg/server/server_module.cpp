@@ -16,13 +16,13 @@ namespace spilo::pg {
 namespace {
 
 bool allows_code(const std::string& directory) {
-  struct statvfs volume {};
+  struct statvfs volume{};
   return ::statvfs(directory.c_str(), &volume) == 0 && (volume.f_flag & ST_NOEXEC) == 0;
 }
 
 // In a directory such as /tmp, another user could have created the file, and could change it.
 bool belongs_to_this_user(const std::string& path) {
-  struct stat info {};
+  struct stat info{};
   return ::lstat(path.c_str(), &info) == 0 && S_ISREG(info.st_mode) && info.st_uid == ::geteuid();
 }
 

@@ -299,7 +299,7 @@ Result<std::vector<NewFile>> Configuration::files_for(
   out.push_back({places_.passfile(), passfile_text(options_), 0600});
   // If initdb gave the group access to the data directory, let the group read these files, too. A
   // backup program may run in this group.
-  struct stat info {};
+  struct stat info{};
   const bool shared =
       ::stat(places_.data_dir().c_str(), &info) == 0 && (info.st_mode & S_IRGRP) != 0;
   const mode_t mode = shared ? 0640 : 0600;

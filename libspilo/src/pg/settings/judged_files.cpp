@@ -180,7 +180,7 @@ Async<void> Configuration::leave_out_refused(TimePoint deadline) {
     text += conf_line((*line.as_array())[0].scalar_text(), (*line.as_array())[1].scalar_text());
   DiskWriter::Files files = [&] {
     std::vector<NewFile> out;
-    struct stat info {};
+    struct stat info{};
     // If the files were written again meanwhile, that caller checks them, too.
     if (writes == writes_ && ::stat(path().c_str(), &info) == 0)
       out.push_back({path(), text, info.st_mode & 0777});

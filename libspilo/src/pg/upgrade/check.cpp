@@ -274,7 +274,7 @@ class Examination {
   // The catalogs exist in the new cluster, in its WAL, and in the offer to the replicas.
   Result<void> look_at_space() const {
     const auto needed = 3 * catalog_bytes_ + (128U << 20);
-    struct statvfs disk {};
+    struct statvfs disk{};
     if (::statvfs(work_.space.root().c_str(), &disk) != 0 || disk.f_blocks == 0) return {};
     const auto room = std::uint64_t{disk.f_bavail} * disk.f_frsize;
     if (room >= needed) return {};

@@ -39,7 +39,7 @@ using FileVisitor = std::function<Result<void>(const std::string& path, const st
 // Visits `path` and all below it, and follows links.
 Result<void> visit_tree(const std::string& top, const std::string& path, const FileVisitor& visit) {
   const auto full = top + "/" + path;
-  struct stat info {};
+  struct stat info{};
   if (::stat(full.c_str(), &info) != 0) return file_error("examine", full);
   auto done = visit(path, info);
   if (done.has_error() || !S_ISDIR(info.st_mode)) return done;

@@ -61,7 +61,7 @@ Workspace::Workspace(const PgOptions& options, WallTime now) {
 }
 
 mode_t Workspace::directory_mode() const {
-  struct stat info {};
+  struct stat info{};
   return ::stat(data_.c_str(), &info) == 0 && (info.st_mode & S_IRGRP) != 0 ? 0750 : 0700;
 }
 

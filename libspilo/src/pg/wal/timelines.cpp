@@ -18,7 +18,7 @@ namespace {
 
 // The time of the last write to a file, in the format of the key `history`. Empty: unknown.
 std::string written_at(const std::string& path) {
-  struct stat info {};
+  struct stat info{};
   if (::stat(path.c_str(), &info) != 0) return {};
   const auto since = std::chrono::seconds(info.st_mtim.tv_sec) +
                      std::chrono::milliseconds(info.st_mtim.tv_nsec / 1'000'000);
