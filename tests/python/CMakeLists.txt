@@ -4,8 +4,10 @@ if(NOT SPILO_SANITIZE)
   set_tests_properties(python_package PROPERTIES TIMEOUT 600
     ENVIRONMENT "PYTHONPATH=${PROJECT_SOURCE_DIR}/libspilo/python;PYTHONDONTWRITEBYTECODE=1;LD_LIBRARY_PATH=$<TARGET_FILE_DIR:spilo_c>")
   spilo_basic(python_package NEEDS spilo_c)
-  add_test(NAME python_oldest COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/oldest_test.sh $<TARGET_FILE_DIR:spilo_c>)
-  set_tests_properties(python_oldest PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77)
+  foreach(age oldest newest)
+    add_test(NAME python_${age} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/version_test.sh $<TARGET_FILE_DIR:spilo_c> ${age})
+    set_tests_properties(python_${age} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77)
+  endforeach()
 
   if(SPILO_BUILD_PROGRAMS)
     add_test(NAME python_cluster COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cluster_test.sh $<TARGET_FILE_DIR:spilod> $<TARGET_FILE_DIR:spilo_c>)

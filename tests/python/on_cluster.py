@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import spilo
-from support import PATIENCE, Case, ctrl_c, until, waits_in
+from support import PATIENCE, Case, ctrl_c, texts_of, until, waits_in
 
 WORK = Path(os.environ["WORK"])
 
@@ -27,6 +27,7 @@ class ClusterTest(Case):
             self.get_refusals()
             self.interrupt_a_switchover()
             self.show_the_past()
+            self.print_results()
             self.restart_and_reinit()
             self.change_the_site()
 
@@ -150,6 +151,13 @@ class ClusterTest(Case):
         why = self.client.why(timeout=PATIENCE)
         self.assertEqual([decision.member for decision in why.current], ["n1", "n2"])
         self.assertIsInstance(why.decisions[-1].inputs, dict)
+
+    def print_results(self) -> None:
+        client = self.client
+        results = client.state(), client.history(), client.why(), client.versions(), client.events()
+        for result in (*results, self.agent.status()):
+            for text in texts_of(result):
+                self.assertIn("n2", text)
 
     def restart_and_reinit(self) -> None:
         phases: list[spilo.Phase] = []

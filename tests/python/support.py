@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pprint
 import shutil
 import signal
 import socket
@@ -43,6 +44,11 @@ def waits_in(function: str, thread: threading.Thread = threading.main_thread()) 
 def run_python(script: str, *arguments: str) -> "subprocess.CompletedProcess[str]":
     command = [sys.executable, "-c", script, *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
+
+
+def texts_of(value: object) -> list[str]:
+    """Converts a value in each way in which a script prints or logs it."""
+    return [str(value), repr(value), f"{value}", pprint.pformat(value, width=1)]
 
 
 class Case(unittest.TestCase):

@@ -39,6 +39,10 @@ class _Growing(str, enum.Enum):
         member._value_ = value  # type: ignore[assignment]
         return member
 
+    def __repr__(self) -> str:
+        # Python 3.11 to 3.13 would apply str.__repr__ to the value, which can be a number.
+        return f"<{self}: {self._value_!r}>"
+
     def __format__(self, format_spec: str) -> str:
         return format(str(self), format_spec)  # before Python 3.12 it would give the value
 
