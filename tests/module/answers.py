@@ -376,27 +376,35 @@ def test_subscription_confirms_what_standby_has() -> None:
     until(lambda: standby.own.ask("SELECT n FROM s") == "1", "the row on the standby")
 
 
-try:
-    if ACCOUNT:
-        os.chown(WORK, ACCOUNT.pw_uid, ACCOUNT.pw_gid)
-    major = run("postgres", "--version").split()[2].decode().replace("rc", ".").split(".")[0]
-    shutil.copy(f"{sys.argv[1]}/spilo-module-{major}.so", WORK / "module.so")
-    # Logging a duration handles interrupts between a commit and its answer.
-    settings = ["synchronous_standby_names=standby", "log_min_duration_statement=0"]
-    primary = Server("primary", settings)
-    primary.own.ask("CREATE TABLE t (n int UNIQUE); INSERT INTO t VALUES (0)")
-    standby = Server("standby", [], primary)
-    for name, test in list(globals().items()):
-        if name.startswith("test_") and os.environ.get("ONLY", "") in name:
-            set_gate("closed")
-            print(name, flush=True)
-            test()
-except BaseException:
-    for log in WORK.glob("*.log"):
-        print(*log.read_text().splitlines()[-12:], sep="\n")
-    raise
-finally:
-    for server in Server.running:
-        if (server.data / "postmaster.pid").exists():
-            server.stop()
-    shutil.rmtree(WORK)
+def run_tests(tests: dict[str, Any], *further_settings: str) -> None:
+    global primary, standby
+    try:
+        if ACCOUNT:
+            os.chown(WORK, ACCOUNT.pw_uid, ACCOUNT.pw_gid)
+        major = run("postgres", "--version").split()[2].decode().replace("rc", ".").split(".")[0]
+        shutil.copy(f"{sys.argv[1]}/spilo-module-{major}.so", WORK / "module.so")
+        # Logging a duration handles interrupts between a commit and its answer.
+        settings = ["synchronous_standby_names=standby", "log_min_duration_statement=0"]
+        primary = Server("primary", [*settings, *further_settings])
+        primary.own.ask("CREATE TABLE t (n int UNIQUE); INSERT INTO t VALUES (0)")
+        standby = Server("standby", [], primary)
+        for name, test in list(tests.items()):
+            if name.startswith("test_") and os.environ.get("ONLY", "") in name:
+                set_gate("closed")
+                print(name, flush=True)
+                test()
+    except BaseException:
+        for log in WORK.glob("*.log"):
+            print(*log.read_text().splitlines()[-12:], sep="\n")
+        raise
+    finally:
+        for server in Server.running:
+            if (server.data / "postmaster.pid").exists():
+                server.stop()
+        shutil.rmtree(WORK)
+
+
+primary: Server
+standby: Server
+if __name__ == "__main__":
+    run_tests(globals())
