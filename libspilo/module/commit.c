@@ -4,14 +4,10 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "executor/executor.h"
 #include "miscadmin.h"
 #include "replication/syncrep.h"
-#include "tcop/utility.h"
 #include "utils/guc.h"
 
-static ExecutorStart_hook_type previous_start;
-static ProcessUtility_hook_type previous_utility;
 static struct sigaction previous_cancel, previous_terminate;
 
 static volatile sig_atomic_t committing, cancelled, terminated;
@@ -28,7 +24,7 @@ static void on_signal(int number, siginfo_t* info, void* context) {
 
   call_handler(number == SIGINT ? &previous_cancel : &previous_terminate, number, info, context);
 
-  // The rows become visible before on_transaction() hears of the commit.
+  // The rows become visible before commit_on_transaction() hears of the commit.
   if (committing && ProcDiePending && !terminated) {
     terminated = true;
     begin_unconfirmed_commit();
@@ -60,7 +56,7 @@ static bool end_commit(void) {
 static void finish_commit(XLogRecPtr end) {
   if (end != InvalidXLogRecPtr && end <= end_of_confirmed_wal()) {
     note_confirmation(commit_began);
-    note_confirmed_request();
+    prove_request(lease_clock());
   }
   if (!end_commit()) return;
   if (running_utilities > 0 || MyBackendType != B_BACKEND)
@@ -81,7 +77,7 @@ void resume_cancel(void) {
   CHECK_FOR_INTERRUPTS();
 }
 
-static void on_transaction(XactEvent event, void* unused) {
+void commit_on_transaction(XactEvent event) {
   static XLogRecPtr previous_commit;
   if (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) {
     // A transaction without an id waits for no standby, unless PREPARE gives it one.
@@ -97,42 +93,31 @@ static void on_transaction(XactEvent event, void* unused) {
   }
 }
 
-static void on_start(QueryDesc* query, int flags) {
-  resume_cancel();
-  (previous_start ? previous_start : standard_ExecutorStart)(query, flags);
-}
-
 static bool ends_prepared_transaction(const Node* statement) {
   if (!IsA(statement, TransactionStmt)) return false;
   const TransactionStmtKind kind = ((const TransactionStmt*)statement)->kind;
   return kind == TRANS_STMT_COMMIT_PREPARED || kind == TRANS_STMT_ROLLBACK_PREPARED;
 }
 
-static void run_utility(UTILITY_PARAMETERS) {
-  ++running_utilities;
-  PG_TRY();
-  {
-    (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
-  }
-  PG_CATCH();
-  {
-    --running_utilities;
-    end_commit();
-    PG_RE_THROW();
-  }
-  PG_END_TRY();
-  --running_utilities;
-}
-
-static void on_utility(UTILITY_PARAMETERS) {
-  const bool commits = ends_prepared_transaction(plan->utilityStmt);
+bool commit_before_utility(const Node* statement) {
+  const bool commits = ends_prepared_transaction(statement);
   resume_cancel();
   if (commits) {
     begin_commit();
     CHECK_FOR_INTERRUPTS();
   }
-  run_utility(UTILITY_ARGUMENTS);
+  ++running_utilities;
+  return commits;
+}
+
+void commit_after_utility(bool commits) {
+  --running_utilities;
   if (commits) finish_commit(XactLastRecEnd);
+}
+
+void commit_after_failed_utility(void) {
+  --running_utilities;
+  end_commit();
 }
 
 bool await_standbys(XLogRecPtr end) {
@@ -159,12 +144,4 @@ void secure_wal(XLogRecPtr end) {
 
 bool runs_utility(void) {
   return running_utilities > 0;
-}
-
-void commit_init(void) {
-  RegisterXactCallback(on_transaction, NULL);
-  previous_start = ExecutorStart_hook;
-  ExecutorStart_hook = on_start;
-  previous_utility = ProcessUtility_hook;
-  ProcessUtility_hook = on_utility;
 }

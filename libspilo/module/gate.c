@@ -15,30 +15,14 @@
 #include "tcop/utility.h"
 #include "utils/guc.h"
 
-static ExecutorStart_hook_type previous_start;
-static ProcessUtility_hook_type previous_utility;
-
 static bool internal;   // a session of libspilo itself
 static bool writes;     // the transaction has begun a statement that can write
 static bool runs;       // a statement has begun, and has no CommandComplete yet
 static bool discarded;  // an answer was dropped, so no later one may follow
-// A confirmation that took longer than the lease still proves that the server had no successor
-// when the request arrived. So that request may answer for one further lease.
-static TimestampTz proven_request;
-static int64 proven_request_until;
 
 static bool is_gated(void) {
   return MyBackendType == B_BACKEND && !internal && SyncRepStandbyNames[0] != '\0' &&
          whereToSendOutput == DestRemote && IsNormalProcessingMode() && !RecoveryInProgress();
-}
-
-static void prove_request(int64 now) {
-  proven_request = GetCurrentStatementStartTimestamp();
-  proven_request_until = now + LEASE_LENGTH;
-}
-
-void note_confirmed_request(void) {
-  prove_request(lease_clock());
 }
 
 static void pause_after(int64 waited) {
@@ -62,9 +46,7 @@ typedef enum Interrupts {
 static bool await_lease(Interrupts interrupts) {
   if (gate_is_open()) return true;
   const int64 began = lease_clock();
-  if (proven_request == GetCurrentStatementStartTimestamp() && began < proven_request_until &&
-      commits_are_confirmed())
-    return true;
+  if (is_request_proven(began)) return true;
 
   for (int64 now = began; !gate_is_open(); now = lease_clock()) {
     const int64 proven = renew_lease(now);
@@ -163,23 +145,21 @@ static void begin_statement(bool can_write) {
 
 // A simple query commits before its CommandComplete. This is the last moment for a cancel request,
 // but not after a write: postgres_fdw has committed that already.
-static void on_transaction(XactEvent event, void* unused) {
+void gate_on_transaction(XactEvent event) {
   if (event != XACT_EVENT_PRE_COMMIT || !runs || writes) return;
   if (GetTopTransactionIdIfAny() == InvalidTransactionId) begin_statement(false);
 }
 
-static void on_start(QueryDesc* query, int flags) {
+void gate_before_query(const QueryDesc* query) {
   begin_statement(query->operation != CMD_SELECT || query->plannedstmt->hasModifyingCTE);
-  (previous_start ? previous_start : standard_ExecutorStart)(query, flags);
 }
 
-static void on_utility(UTILITY_PARAMETERS) {
-  // The error of a repeated COMMIT PREPARED tells a transaction manager that it has committed.
-  if (IsA(plan->utilityStmt, TransactionStmt))
-    writes = writes || ((const TransactionStmt*)plan->utilityStmt)->gid != NULL;
+void gate_before_utility(Node* statement) {
+  // Count two-phase commands as writes, so that their errors also wait for the standbys.
+  if (IsA(statement, TransactionStmt))
+    writes = writes || ((const TransactionStmt*)statement)->gid != NULL;
   else if (is_gated())
-    begin_statement(GetCommandLogLevel(plan->utilityStmt) <= LOGSTMT_MOD);
-  (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
+    begin_statement(GetCommandLogLevel(statement) <= LOGSTMT_MOD);
 }
 
 static bool check_internal(bool* value, void** extra, GucSource source) {
@@ -197,9 +177,4 @@ void gate_init(void) {
                            check_internal,
                            NULL,
                            NULL);
-  RegisterXactCallback(on_transaction, NULL);
-  previous_start = ExecutorStart_hook;
-  ExecutorStart_hook = on_start;
-  previous_utility = ProcessUtility_hook;
-  ProcessUtility_hook = on_utility;
 }

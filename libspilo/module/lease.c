@@ -7,18 +7,16 @@
 
 #include <time.h>
 
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xloginsert.h"
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "port/atomics.h"
 #include "replication/walsender_private.h"
-#include "storage/ipc.h"
-#include "storage/lwlock.h"
 #include "storage/pmsignal.h"
 #include "storage/shmem.h"
 #include "storage/spin.h"
-#include "tcop/utility.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
@@ -42,8 +40,10 @@ typedef struct Lease {
 } Lease;
 
 static Lease* lease;
-static shmem_startup_hook_type previous_startup;
-static ProcessUtility_hook_type previous_utility;
+// A confirmation that took longer than the lease still proves that the server had no successor
+// when the request arrived. So that request may answer for one further lease.
+static TimestampTz proven_request;
+static int64 proven_request_until;
 
 int64 lease_clock(void) {
   struct timespec now;
@@ -103,6 +103,16 @@ void note_confirmation(int64 time) {
   SpinLockAcquire(&lease->lock);
   lease->proven = Max(lease->proven, time);
   SpinLockRelease(&lease->lock);
+}
+
+void prove_request(int64 now) {
+  proven_request = GetCurrentStatementStartTimestamp();
+  proven_request_until = now + LEASE_LENGTH;
+}
+
+bool is_request_proven(int64 now) {
+  return proven_request == GetCurrentStatementStartTimestamp() && now < proven_request_until &&
+         commits_are_confirmed();
 }
 
 // The record causes neither a checkpoint nor a switch for archive_timeout. It does not count as a
@@ -172,12 +182,12 @@ static void set_gate(const VariableSetStmt* statement) {
   SpinLockRelease(&lease->lock);
 }
 
-static void on_utility(UTILITY_PARAMETERS) {
-  const VariableSetStmt* set = (const VariableSetStmt*)plan->utilityStmt;
-  if (IsA(set, VariableSetStmt) && set->name != NULL && strcmp(set->name, "spilo.gate") == 0)
-    set_gate(set);
-  else
-    (previous_utility ? previous_utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
+bool runs_gate_command(const Node* statement) {
+  const VariableSetStmt* set = (const VariableSetStmt*)statement;
+  if (!IsA(set, VariableSetStmt) || set->name == NULL || strcmp(set->name, "spilo.gate") != 0)
+    return false;
+  set_gate(set);
+  return true;
 }
 
 static const char* show_gate(void) {
@@ -197,27 +207,19 @@ static void define_status(const char* name, const char* about, char** unused, Gu
   DefineCustomStringVariable(name, about, NULL, unused, "", PGC_INTERNAL, flags, NULL, NULL, show);
 }
 
-static void attach_memory(void) {
+void attach_lease(void) {
   bool found;
-  if (previous_startup) previous_startup();
-  LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
   lease = ShmemInitStruct("spilo lease", sizeof(Lease), &found);
   if (!found) {
     *lease = (Lease){.born = GetCurrentTimestamp(), .proven = NEVER, .asked = NEVER};
     SpinLockInit(&lease->lock);
     pg_atomic_init_u32(&lease->ending_commits, 0);
   }
-  LWLockRelease(AddinShmemInitLock);
 }
 
-// The few bytes of shared memory come from the reserve that PostgreSQL keeps for such uses.
 void lease_init(void) {
   static char *gate, *wait;
   define_status("spilo.gate", "Shows whether answers need the standbys.", &gate, show_gate);
   define_status(
       "spilo.gate_wait", "Shows how long the standbys are overdue, in ms.", &wait, show_wait);
-  previous_startup = shmem_startup_hook;
-  shmem_startup_hook = attach_memory;
-  previous_utility = ProcessUtility_hook;
-  ProcessUtility_hook = on_utility;
 }

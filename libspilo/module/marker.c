@@ -35,15 +35,8 @@ static struct {
 static bool notifies, acts_outside;  // in this transaction
 static bool has_outside_marker;      // in this request
 
-const char* session_token(void) {
-  static bool drawn;
-  if (!drawn && !pg_strong_random(marker.token, sizeof marker.token))
-    elog(ERROR, "could not generate the token of a session");
-  drawn = true;
-  return marker.token;
-}
-
 void need_report_before_commit(uint32 count) {
+  if (count == 0) return;
   marker.reports = count;
   must_flush = true;
 }
@@ -90,6 +83,7 @@ static XLogRecPtr write_marker(MarkerKind kind, TransactionId xid, uint8 proof) 
   }
 
   const XLogRecPtr end_of_transaction = XactLastRecEnd;
+  memcpy(marker.token, this_connection.token, TOKEN_LENGTH);
   marker.kind = kind;
   marker.xid = xid;
   marker.proof = proof;
@@ -130,7 +124,7 @@ void mark_commit(bool prepares) {
                           : debug_query_string == NULL ? MARKER_FINAL
                           : ending.kind != 0           ? ending.kind
                                                        : MARKER_PARTIAL;
-  if (kind != MARKER_PARTIAL) report_committing_state();
+  if (kind != MARKER_PARTIAL) need_report_before_commit(report_committing_state());
   const XLogRecPtr end = write_marker(kind, xid, prepares ? XLOG_XACT_PREPARE : XLOG_XACT_COMMIT);
   // The commit of a mere NOTIFY holds a lock of the whole server, so the wait comes before it.
   if (!TransactionIdIsValid(xid)) secure_wal(end);
@@ -143,7 +137,8 @@ void note_end_of_transaction(void) {
 // A function that a transaction has prepared once can run in each of its later requests.
 void mark_statement(void) {
   if (!IsTransactionState()) return;
-  if (acts_outside || (may_use_foreign_tables() && writes_foreign_table())) mark_outside_action();
+  if (acts_outside || (this_connection.knows_foreign_wrapper && writes_foreign_table()))
+    mark_outside_action();
 }
 
 // A simple query commits after its last statement, and only then sends the CommandComplete.

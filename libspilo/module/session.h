@@ -1,6 +1,7 @@
 // The files that serve the sessions of a router. See session.md and outcome.md.
 #pragma once
 
+#include "catalog/objectaccess.h"
 #include "executor/execdesc.h"
 #include "lib/stringinfo.h"
 #include "nodes/parsenodes.h"
@@ -49,29 +50,60 @@ typedef struct {
 // The limit of the settings, of the channels, and of all statements, in bytes.
 #define LARGEST_PART (4 << 20)
 
-// session.c
-extern int session_reports;  // 0 in a session that no router has opened
-extern bool session_is_dirty;
-// The session can't move any more. `reason` is a label of the router.
-extern void pin_session(const char* reason, const char* detail);
-// The state has changed in a way that no rollback undoes, and only the next idle report shows.
-extern void unsettle_session(void);
-// Tells the router that the session has effects, unless a marker will.
-extern void announce_effects(bool marker_can_be_lost);
-extern void report_committing_state(void);
-extern void note_utility(const Node* statement);
-extern void note_setting(void);
-extern void note_catalog_change(void);
-// `end` is invalid if the transaction has written no WAL.
-extern void note_commit(XLogRecPtr end);
-// Opens a transaction that lasts until the end of this report.
-extern void need_catalogs(void);
+// What a crash would mean for the session now.
+enum {
+  UNSETTLED = 1,    // it has state that no report has shown, and that a rollback would keep
+  UNCONFIRMED = 2,  // its last commit can be lost
+  UNMARKED = 4,     // its commits have no markers
+  HAS_EFFECTS = 8,  // it has had effects that no marker may show
+};
+
+// This state lasts as long as the process.
+typedef struct {
+  bool is_logged_in;
+  bool may_restore;  // no statement has run yet
+  char token[TOKEN_LENGTH];
+  const char* pinned_by;
+  char pinned_detail[NAMEDATALEN];
+  bool has_listened, has_held_cursor, has_temporary_objects, knows_foreign_wrapper;
+  char risks;
+  XLogRecPtr own_commit;  // invalid once it is acknowledged
+  XLogRecPtr last_commit;
+} SessionConnection;
+
+// This state lasts until the next ReadyForQuery outside a transaction, so it can span several commits.
+typedef struct {
+  bool is_dirty;  // the session's state may have changed
+  bool has_set, has_new_defaults, has_changed_catalogs, listens_anew;
+  bool has_unreported_commit;
+  bool sends_committing;  // a report has had PART_COMMITTING
+} SessionTransaction;
+
+// This state lasts until the next ReadyForQuery.
+typedef struct {
+  bool has_prepared_in_sql;
+  char restore_outcome;
+  StringInfo verdict;
+} SessionRequest;
+
+// wire.c
 extern void put_entry(StringInfo report, Part part, uint64 id, const char* value, int length);
 extern void put_text(StringInfo out, const char* text);
 extern const char* get_text(StringInfo in);
 
-// session_hooks.c
-extern void session_hooks_init(void);
+// session_state.c
+extern int session_reports;  // 0 in a session that no router has opened
+extern SessionConnection this_connection;
+extern SessionTransaction this_transaction;
+extern SessionRequest this_request;
+extern void reset_transaction(void);
+extern void reset_request(void);
+// The session can't move any more. `reason` is a label of the router.
+extern void pin_session(const char* reason, const char* detail);
+// The state has changed in a way that no rollback undoes, and only the next idle report shows.
+extern void unsettle_session(void);
+// Opens a transaction that lasts until the end of this report.
+extern void need_catalogs(void);
 
 // session_position.c
 extern XLogRecPtr acknowledged_position(void);
@@ -98,11 +130,9 @@ extern bool writes_foreign_table(void);
 extern const char* describe_locks(StringInfo out);
 extern void restore_locks(StringInfo in);
 
-// session_functions.c
-extern void functions_init(void);
-extern void note_function(Oid function);
-extern void note_inline_code(const char* language);
-extern bool may_use_foreign_tables(void);
+// session_channels.c
+extern const char* describe_channels(StringInfo out);
+extern void restore_channels(StringInfo in);
 
 // session_statements.c
 extern void note_parse(void);
@@ -112,8 +142,15 @@ extern bool statements_have_changed(void);
 extern void report_statements(StringInfo report);
 extern void restore_statement(StringInfo in);
 
+// report.c
+// Tells the router that the session has effects, unless a marker will.
+extern void announce_effects(bool marker_can_be_lost);
+// These two return the number of reports that the router needs before the next commit, or 0.
+extern uint32 report_committing_state(void);
+extern uint32 report_before_message(void);
+extern void report_at_end_of_request(bool is_idle);
+
 // marker.c
-extern const char* session_token(void);
 extern void note_answer(char type, const char* body, size_t length);
 extern void need_report_before_commit(uint32 count);
 extern void note_notify(void);
@@ -127,8 +164,17 @@ extern void note_end_of_utility(MarkerKind kind, const QueryCompletion* completi
 extern void mark_commit(bool prepares);
 extern void note_end_of_transaction(void);
 
+// session_functions.c
+extern void functions_init(void);
+extern void note_function(Oid function);
+extern void note_inline_code(const char* language);
+extern void examine_function(Oid function);
+
 // verdict.c
 extern void describe_verdict(StringInfo question, StringInfo out);
+
+// restore.c
+extern void restore_if_asked(void);
 
 // last_word.c
 extern void prepare_last_word(void);
@@ -138,3 +184,17 @@ extern void say_last_word(void);
 extern void refuse_if_lost(void);
 extern void check_utility_for_loss(const Node* statement, const char* text);
 extern bool replaces_message_of_loss(char type, const char* body, size_t length);
+
+// session.c
+// Sees each message before it leaves, and may send a report first. Returns whether it is to leave.
+extern bool session_admits(char type, const char* body, size_t length);
+// Call these two around a utility statement. The second gets the result of the first.
+extern MarkerKind session_before_utility(const PlannedStmt* plan,
+                                         const char* text,
+                                         bool is_top_level);
+extern void session_after_utility(const PlannedStmt* plan,
+                                  NodeTag tag,
+                                  MarkerKind kind,
+                                  const QueryCompletion* completion);
+extern void session_on_access(ObjectAccessType access, Oid object);
+extern void session_on_transaction(XactEvent event);

@@ -69,11 +69,8 @@ static const char* const known_stateless =
 // Those of them that act outside the transaction.
 static const char* const known_to_act_outside = "adminpack dblink pg_surgery";
 
-static bool knows_foreign_wrapper;
 static char* further_stateless;
 static char effects[FirstNormalObjectId];
-static needs_fmgr_hook_type previous_needs_hook;
-static fmgr_hook_type previous_hook;
 
 // A file's name can go on with a version or a suffix.
 static bool is_listed(const char* name, const char* list) {
@@ -108,10 +105,6 @@ void note_inline_code(const char* language) {
   note_language(get_language_oid(language, true), true);
 }
 
-bool may_use_foreign_tables(void) {
-  return knows_foreign_wrapper;
-}
-
 // The server calls such a function for an index, a language or the like. Many are declared volatile.
 static bool is_support_function(Form_pg_proc function) {
   const Oid result = function->prorettype;
@@ -126,18 +119,18 @@ static const char* text_in(HeapTuple row, AttrNumber column) {
   return is_null ? "internal" : TextDatumGetCString(value);
 }
 
-static void examine(Oid oid) {
+void examine_function(Oid oid) {
   HeapTuple row;
   Form_pg_proc function;
 
   if (session_reports == 0 || oid < FirstNormalObjectId) return;
-  session_is_dirty = true;
+  this_transaction.is_dirty = true;
   row = SearchSysCache1(PROCOID, ObjectIdGetDatum(oid));
   if (!HeapTupleIsValid(row)) return;
   function = (Form_pg_proc)GETSTRUCT(row);
 
   const bool is_volatile = function->provolatile == PROVOLATILE_VOLATILE;
-  if (function->prorettype == FDW_HANDLEROID) knows_foreign_wrapper = true;
+  if (function->prorettype == FDW_HANDLEROID) this_connection.knows_foreign_wrapper = true;
   if (function->prolang != ClanguageId && function->prolang != INTERNALlanguageId) {
     if (function->prolang != SQLlanguageId) note_language(function->prolang, is_volatile);
   } else if (is_volatile && !is_support_function(function)) {
@@ -154,25 +147,13 @@ static void examine(Oid oid) {
 void note_function(Oid function) {
   const char effect = function < FirstNormalObjectId ? effects[function] : CHANGES_STATE;
   if (effect == HARMLESS) return;
-  session_is_dirty = true;
-  if (effect == SETS) note_setting();
+  this_transaction.is_dirty = true;
+  if (effect == SETS) this_transaction.has_set = true;
   if (effect == TAKES_LOCK) unsettle_session();
   if (effect == NOTIFIES) note_notify();
   if (effect == ACTS_OUTSIDE || effect == BINDS_TO_SERVER) mark_outside_action();
   if (effect == SETS_SEED) pin_session("random_seed", "");
   if (effect == BINDS_TO_SERVER) pin_session("extension_state", get_func_name(function));
-}
-
-// Unlike note_function(), this also sees triggers and the functions of types.
-static bool needs_hook(Oid function) {
-  examine(function);
-  return previous_needs_hook != NULL && previous_needs_hook(function);
-}
-
-// For a function with SECURITY DEFINER or a SET clause, the server calls only this hook.
-static void on_call(FmgrHookEventType event, FmgrInfo* function, Datum* argument) {
-  if (event == FHET_START) examine(function->fn_oid);
-  if (previous_hook) previous_hook(event, function, argument);
 }
 
 void functions_init(void) {
@@ -193,9 +174,4 @@ void functions_init(void) {
         effects[fmgr_builtins[at].foid] = notable_builtins[row].effect;
     }
   }
-
-  previous_needs_hook = needs_fmgr_hook;
-  needs_fmgr_hook = needs_hook;
-  previous_hook = fmgr_hook;
-  fmgr_hook = on_call;
 }

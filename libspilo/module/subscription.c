@@ -4,7 +4,6 @@
 // The worker commits without waiting, and waits once before each report.
 #include "module.h"
 
-#include "access/xact.h"
 #include "miscadmin.h"
 #include "replication/logicalworker.h"
 #include "replication/walreceiver.h"
@@ -33,14 +32,10 @@ static void on_send(WalReceiverConn* connection, const char* message, int length
 }
 
 // A worker loads libpqwalreceiver, and then reads its subscription in a transaction.
-static void on_transaction(XactEvent event, void* unused) {
+void watch_subscription(void) {
   if (previous_send != NULL || WalReceiverFunctions == NULL || !IsLogicalWorker()) return;
   functions = *WalReceiverFunctions;
   previous_send = functions.walrcv_send;
   functions.walrcv_send = on_send;
   WalReceiverFunctions = &functions;
-}
-
-void subscription_init(void) {
-  RegisterXactCallback(on_transaction, NULL);
 }

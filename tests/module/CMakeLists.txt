@@ -20,6 +20,11 @@ spilo_module_test(loading 20 ${loading} libraries private_copy by_hand backup ab
 spilo_module_test(answers 15 ${answers})
 spilo_module_test(upgrade_check 10 ${with_major} 15 ${loading} upgrade_check)
 spilo_module_test(build 5 ${CMAKE_CURRENT_SOURCE_DIR}/build.sh ${CMAKE_SOURCE_DIR})
+get_target_property(modules spilo_module MANUALLY_ADDED_DEPENDENCIES)
+list(GET modules -1 module)
+add_test(NAME module_layers COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layers.sh $<TARGET_OBJECTS:${module}>
+  COMMAND_EXPAND_LISTS)
+set_tests_properties(module_layers PROPERTIES LABELS module)
 
 spilo_module_test(extensions 20 ${loading} extensions)
 spilo_module_test(regression 120 ${regression})

@@ -1,0 +1,134 @@
+// Installs each hook of PostgreSQL once, and lists the steps of each hook in their order. No other
+// file installs a hook.
+#include "module.h"
+
+#include "executor/executor.h"
+#include "fmgr.h"
+#include "session.h"
+#include "storage/ipc.h"
+#include "storage/lwlock.h"
+#include "tcop/utility.h"
+
+// The parameters of ProcessUtility_hook, and the same as arguments.
+#if PG_VERSION_NUM >= 140000
+#define READ_ONLY_TREE(type) type read_only_tree,
+#else
+#define READ_ONLY_TREE(type)
+#endif
+#define UTILITY_PARAMETERS                                                                 \
+  PlannedStmt *plan, const char *text, READ_ONLY_TREE(bool) ProcessUtilityContext context, \
+      ParamListInfo parameters, QueryEnvironment *environment, DestReceiver *receiver,     \
+      QueryCompletion *completion
+#define UTILITY_ARGUMENTS \
+  plan, text, READ_ONLY_TREE() context, parameters, environment, receiver, completion
+
+static struct {
+  shmem_startup_hook_type startup;
+  ProcessUtility_hook_type utility;
+  ExecutorStart_hook_type start;
+  ExecutorFinish_hook_type finish;
+  object_access_hook_type access;
+  needs_fmgr_hook_type lookup;
+  fmgr_hook_type call;
+} previous;
+
+// The few bytes of shared memory come from the reserve that PostgreSQL keeps for such uses.
+static void on_startup(void) {
+  if (previous.startup) previous.startup();
+  LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
+  attach_lease();
+  LWLockRelease(AddinShmemInitLock);
+}
+
+// The gate comes first: the session must not report or count a message that the gate discards.
+static int on_message(char type, const char* body, size_t length) {
+  if (!gate_admits(type, body, length)) return 0;
+  if (session_reports != 0 && !session_admits(type, body, length)) return 0;
+  return send_message(type, body, length);
+}
+
+static void run_utility(UTILITY_PARAMETERS) {
+  const bool commits = commit_before_utility(plan->utilityStmt);
+  PG_TRY();
+  {
+    (previous.utility ? previous.utility : standard_ProcessUtility)(UTILITY_ARGUMENTS);
+  }
+  PG_CATCH();
+  {
+    commit_after_failed_utility();
+    PG_RE_THROW();
+  }
+  PG_END_TRY();
+  commit_after_utility(commits);
+}
+
+// The session's steps enclose run_utility(), so runs_utility() tells them of an outer statement.
+static void on_utility(UTILITY_PARAMETERS) {
+  const NodeTag tag = nodeTag(plan->utilityStmt);  // the command can free its own statement
+  MarkerKind kind = 0;
+  if (session_reports != 0)
+    kind = session_before_utility(plan, text, context == PROCESS_UTILITY_TOPLEVEL);
+  gate_before_utility(plan->utilityStmt);
+  if (!runs_gate_command(plan->utilityStmt)) run_utility(UTILITY_ARGUMENTS);
+  if (session_reports != 0) session_after_utility(plan, tag, kind, completion);
+}
+
+static void on_start(QueryDesc* query, int flags) {
+  if (session_reports != 0) refuse_if_lost();
+  gate_before_query(query);
+  resume_cancel();
+  (previous.start ? previous.start : standard_ExecutorStart)(query, flags);
+  if (session_reports != 0) mark_statement();
+}
+
+// A row can have found its way into a foreign partition. postgres_fdw commits it only later.
+static void on_finish(QueryDesc* query) {
+  (previous.finish ? previous.finish : standard_ExecutorFinish)(query);
+  if (session_reports == 0) return;
+  mark_statement();
+  note_end_of_query(query);
+}
+
+// The commit's step comes last: from then on, a cancel request can't end the earlier steps' waits.
+static void on_transaction(XactEvent event, void* unused) {
+  if (session_reports != 0) session_on_transaction(event);
+  gate_on_transaction(event);
+  watch_subscription();
+  commit_on_transaction(event);
+}
+
+static void on_access(ObjectAccessType access, Oid catalog, Oid object, int part, void* argument) {
+  if (previous.access) previous.access(access, catalog, object, part, argument);
+  if (session_reports != 0) session_on_access(access, object);
+}
+
+// Unlike on_access(), this hook also sees triggers and the functions of types.
+static bool on_lookup(Oid function) {
+  examine_function(function);
+  return previous.lookup != NULL && previous.lookup(function);
+}
+
+// For a function with SECURITY DEFINER or a SET clause, the server calls only this hook.
+static void on_call(FmgrHookEventType event, FmgrInfo* function, Datum* argument) {
+  if (event == FHET_START) examine_function(function->fn_oid);
+  if (previous.call) previous.call(event, function, argument);
+}
+
+#define INSTALL(hook, name) (previous.name = hook, hook = on_##name)
+
+void install_hooks(void) {
+  static PQcommMethods methods;
+  INSTALL(shmem_startup_hook, startup);
+  INSTALL(ProcessUtility_hook, utility);
+  INSTALL(ExecutorStart_hook, start);
+  INSTALL(ExecutorFinish_hook, finish);
+  INSTALL(object_access_hook, access);
+  INSTALL(needs_fmgr_hook, lookup);
+  INSTALL(fmgr_hook, call);
+  RegisterXactCallback(on_transaction, NULL);
+
+  previous_methods = PqCommMethods;
+  methods = *previous_methods;
+  methods.putmessage = on_message;
+  PqCommMethods = &methods;
+}

@@ -1,0 +1,73 @@
+// Restores a session's state on a new connection, and passes on the router's question for a verdict.
+#include "module.h"
+
+#include "libpq/pqformat.h"
+#include "pgstat.h"
+#include "session.h"
+#include "tcop/tcopprot.h"
+#include "utils/builtins.h"
+#include "utils/memutils.h"
+
+#define RESTORE_PREFIX "--spilo restore 1 "
+
+static void give_verdict(StringInfo question) {
+  static StringInfoData found;
+  MemoryContext context = MemoryContextSwitchTo(TopMemoryContext);
+  initStringInfo(&found);
+  MemoryContextSwitchTo(context);
+  describe_verdict(question, &found);
+  this_request.verdict = &found;
+}
+
+// Any client can send such a message. So a restore trusts no byte, and has only the rights of the
+// session's role. Returns false, and changes nothing, if the server lacks WAL that the session saw.
+static bool restore(StringInfo in) {
+  while (in->cursor < in->len) {
+    const int part = pq_getmsgbyte(in);
+    StringInfoData value = {0};
+    pq_getmsgint64(in);
+    value.len = (int)pq_getmsgint(in, 4);
+    value.data = palloc(value.len + (Size)1);
+    pq_copymsgbytes(in, value.data, value.len);
+    value.data[value.len] = '\0';
+
+    if (part == PART_POSITION) {
+      if (!has_replayed(&value)) return false;
+    } else if (part == PART_LOCKS) {
+      restore_locks(&value);
+    } else if (part == PART_DEFAULTS) {
+      restore_defaults(&value);
+    } else if (part == PART_SETTINGS) {
+      restore_settings(&value);
+    } else if (part == PART_CHANNELS) {
+      restore_channels(&value);
+    } else if (part == PART_PARSED || part == PART_PREPARED) {
+      restore_statement(&value);
+    } else if (part == PART_VERDICT) {
+      give_verdict(&value);
+    } else {
+      elog(ERROR, "the session's state has a part of the unknown kind %d", part);
+    }
+  }
+  return true;
+}
+
+// The router sends the state as the text of a Parse, in a comment. So no statement runs, and the
+// message can become the session's unnamed statement.
+void restore_if_asked(void) {
+  char* digits = unconstify(char*, debug_query_string);
+  StringInfoData in = {0};
+
+  this_connection.may_restore = false;
+  if (digits == NULL || strncmp(digits, RESTORE_PREFIX, strlen(RESTORE_PREFIX)) != 0) return;
+  digits += strlen(RESTORE_PREFIX);
+  in.data = palloc(strlen(digits) / 2 + 1);
+  in.len = (int)hex_decode(digits, strlen(digits), in.data);
+  // The settings can be secret, so neither the log nor pg_stat_activity gets them.
+  digits[0] = '\0';
+  pgstat_report_activity(STATE_RUNNING, debug_query_string);
+
+  this_transaction.is_dirty = this_transaction.has_new_defaults = true;
+  this_request.restore_outcome = restore(&in) ? 'd' : 'b';
+  this_connection.may_restore = this_request.restore_outcome == 'b' || this_request.verdict != NULL;
+}
