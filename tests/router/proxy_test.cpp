@@ -222,6 +222,37 @@ TEST_CASE_FIXTURE(Reports, "proxy: a held request may begin a transaction unless
     CHECK(!only_controls_transaction(input, state));
 }
 
+TEST_CASE("proxy: comments and quotes neither hide a statement nor make one") {
+  const SessionState state;
+  const auto query = [](const std::string& sql) { return message('Q', zero_ended(sql)); };
+  for (const char* sql : {"/* /* */ COMMIT */ DELETE FROM t",
+                          "/*/ COMMIT */ DELETE FROM t",
+                          "COMMIT -- \r; DELETE FROM t",
+                          "-- \rDELETE FROM t --\nCOMMIT",
+                          "COMMIT PREPARED '--'; DELETE FROM t",
+                          "(SELECT\"end\"())",
+                          "commit1",
+                          "/* COMMIT"})
+    CHECK_MESSAGE(!only_controls_transaction(query(sql), state), std::string(sql));
+  CHECK(only_controls_transaction(query("/* /* ; */ x */\fCOMMIT/* ; */; -- x"), state));
+
+  for (const char* sql : {"/* /* */ */ BEGIN",
+                          "SELECT ';', \";\", $1; BEGIN",
+                          "SELECT a$b$; BEGIN",
+                          "SELECT $a$ $$ $a$; BEGIN",
+                          "SELECT '\\'; BEGIN",
+                          "SELECT '\\''; BEGIN",
+                          "SELECT e'a''\\''; START TRANSACTION"})
+    CHECK_MESSAGE(begins_transaction(query(sql), state), std::string(sql));
+  for (const char* sql : {"/* /* */ BEGIN */ SELECT",
+                          "SELECT 'a''; BEGIN'",
+                          "SELECT E'\\'; BEGIN'",
+                          "SELECT \"; BEGIN\"",
+                          "DO $x1$ DECLARE n text = $$;$$; BEGIN END $x1$",
+                          "SELECT -- ; BEGIN"})
+    CHECK_MESSAGE(!begins_transaction(query(sql), state), std::string(sql));
+}
+
 std::string startup_of(const std::string& user) {
   return int32(protocol_3_0) + "user\0"s + zero_ended(user) + '\0';
 }
@@ -315,7 +346,7 @@ struct Fuzzer {
   std::size_t below(std::size_t limit) { return chance() % limit; }
 
   std::string sql() {
-    const std::string words[] = {"begin", "lastval", "'", ";", " ", "\xff"};
+    const std::string words[] = {"begin", "lastval", "'", ";", " ", "\xff", "/*", "$", "\\", "e"};
     std::string text;
     for (auto count = below(30); count > 0; --count)
       text += below(40) == 0 ? std::string(below(9000), " x"[below(2)])
@@ -414,6 +445,7 @@ TEST_CASE_FIXTURE(Fuzzer, "proxy: any bytes are relayed unchanged, or refused") 
     REQUIRE(bytes.starts_with(in_parts(bytes, [&](const Piece& piece) {
       if (conversation.must_wait(piece)) follows_insert(piece, state);
       if (piece.first) may_begin_transaction(piece.raw, state);
+      if (piece.first) begins_transaction(piece.raw, state);
       conversation.from_client(piece);
     })));
     in_parts(bytes, [&](const Piece& piece) {

@@ -3,19 +3,20 @@
 #include <algorithm>
 #include <vector>
 
+#include "proxy/sql.hpp"
+
 namespace router::proxy {
 namespace {
 
 constexpr std::size_t longest_completion = 256;
 
-// `words` are in lower case.
+// Also finds a word in a comment or in quotes. `words` are in lower case.
 bool has_word(std::string_view sql, std::initializer_list<std::string_view> words) {
   const auto folded = [](char c) { return static_cast<char>(c | 0x20); };
   const auto is_letter = [&](char c) { return c == '_' || (folded(c) >= 'a' && folded(c) <= 'z'); };
   for (auto at = sql.begin(); (at = std::find_if(at, sql.end(), is_letter)) != sql.end();) {
     const std::string_view found(at, std::find_if_not(at, sql.end(), is_letter));
-    for (const auto word : words)
-      if (std::ranges::equal(found, word, {}, folded)) return true;
+    if (is_one_of(found, words)) return true;
     at += found.size();
   }
   return false;
@@ -50,31 +51,28 @@ std::vector<std::string_view> texts_in(std::string_view requests, const SessionS
   return texts;
 }
 
-std::string_view first_word(std::string_view sql) {
-  for (;;) {
-    sql.remove_prefix(std::min(sql.find_first_not_of(" \t\r\n"), sql.size()));
-    if (!sql.starts_with("--") && !sql.starts_with("/*"))
-      return sql.substr(0, sql.find_first_of(" \t\r\n;/-"));
-    const std::string_view end = sql.front() == '-' ? "\n" : "*/";
-    const auto at = sql.find(end, 2);
-    sql.remove_prefix(at == std::string_view::npos ? sql.size() : at + end.size());
-  }
+bool runs_any(std::string_view requests,
+              const SessionState& state,
+              bool (*is_wanted)(const SqlStatement&)) {
+  return std::ranges::any_of(texts_in(requests, state), [&](std::string_view sql) {
+    return std::ranges::any_of(statements_in(sql), is_wanted);
+  });
 }
 
 }  // namespace
 
 bool begins_transaction(std::string_view requests, const SessionState& state) {
-  return std::ranges::any_of(texts_in(requests, state), [](std::string_view sql) {
-    return has_word(first_word(sql), {"begin", "start"});
+  return runs_any(requests, state, [](const SqlStatement& statement) {
+    return statement.has_at(0, {"begin", "start"});
   });
 }
 
 bool only_controls_transaction(std::string_view requests, const SessionState& state) {
   return std::ranges::all_of(texts_in(requests, state), [](std::string_view sql) {
-    const bool is_single =
-        sql.find_first_not_of("; \t\r\n", sql.find(';')) == std::string_view::npos;
-    return is_single &&
-           has_word(first_word(sql), {"begin", "start", "commit", "end", "rollback", "abort"});
+    const auto statements = statements_in(sql);
+    return !statements.empty() && std::ranges::all_of(statements, [](const SqlStatement& one) {
+      return one.has_at(0, {"begin", "start", "commit", "end", "rollback", "abort"});
+    });
   });
 }
 

@@ -1,5 +1,4 @@
-// Questions about requests that no server can answer now. They look for single words, and a wrong
-// answer costs at most a wait or an error.
+// Questions about requests that no server can answer now.
 #pragma once
 
 #include "proxy/state.hpp"
@@ -10,7 +9,8 @@ namespace router::proxy {
 bool may_begin_transaction(std::string_view input, const SessionState& state);
 // True for a short message with lastval, currval or DEALLOCATE, which drivers send after an INSERT.
 bool follows_insert(const Piece& piece, const SessionState& state);
-// These two take whole messages, and look at the first word of each text that these run.
+
+// These take whole messages, and look at the first words of each statement that the messages run.
 bool begins_transaction(std::string_view requests, const SessionState& state);
 bool only_controls_transaction(std::string_view requests, const SessionState& state);
 
