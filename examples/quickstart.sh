@@ -134,12 +134,16 @@ statements() {
 }
 clients=() password=$(random_password)
 start_client() {
-  statements "$1" 2>/dev/null | PGPASSWORD=$password "$PG_BIN/psql" -Xq "host=127.0.0.1 port=$ROUTER_PORT user=app dbname=postgres" \
+  statements "$1" 2>/dev/null | PGPASSWORD=$password "$PG_BIN/psql" -Xq -v VERBOSITY=verbose "host=127.0.0.1 port=$ROUTER_PORT user=app dbname=postgres" \
     >"$WORK/client$1.answers" 2>"$WORK/client$1.log" &
   clients+=($!)
 }
-all_write() { # true if each client has rows on the present primary
-  [ "$(sql "$LEADER" "SELECT count(DISTINCT client) FROM orders WHERE at > '$1'")" = ${#clients[@]} ]
+# The router closes the session of a psql that has lost a statement, so that its script stops.
+has_stopped() { grep -q 'connection to server was lost' "$WORK/client$1.log"; }
+all_write() { # true if each client that has not stopped has rows on the present primary
+  local client writers
+  writers=$(sql "$LEADER" "SELECT DISTINCT client FROM orders WHERE at > '$1'") || return 1
+  for client in {1..12}; do has_stopped "$client" || grep -qx "$client" <<<"$writers" || return 1; done
 }
 await_clients() { wait_for 30 all_write "$(sql "$LEADER" 'SELECT now()')" || die "a client can't write: $(cat "$WORK"/client*.log)"; }
 
@@ -159,7 +163,11 @@ await_clients
 touch "$WORK/enough"
 closed=0
 for client in "${clients[@]}"; do wait_for 60 gone "$client" || die "a client hangs"; done
-for client in {1..12}; do ! grep -q 'connection to server was lost' "$WORK/client$client.log" || closed=$((closed + 1)); done
+for client in {1..12}; do
+  has_stopped "$client" || continue
+  closed=$((closed + 1)) last=$(($(wc -l <"$WORK/client$client.answers") + 1))
+  echo "$client $last $(grep -m1 -oP 'FATAL: +\K\w{5}' "$WORK/client$client.log" || echo none)" >>"$WORK/client$client.answers"
+done
 stop_router
 tell "$since" "$old killed, $LEADER leads:"
 
@@ -209,7 +217,7 @@ No acknowledged row was lost, and at no time did two nodes acknowledge rows. Thi
 
 The primary was killed under ${#clients[@]} plain psql clients, which never reconnect or retry. Of their $inserts INSERTs:
   errors           $((inserts - successes)), of these $rolled_back with SQLSTATE 40001: rolled back, and safe to repeat
-  closed sessions  $closed
+  stopped scripts  $closed
   lost rows        $lost
   doubled rows     $doubled
 TEXT

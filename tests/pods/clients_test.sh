@@ -72,7 +72,11 @@ settle() {
   writes
 }
 
-sessions() { k logs "$client" | grep -cx session; }
+# Without the sessions that the router has closed, because a crash has interrupted their statement.
+sessions() {
+  k logs "$client" |
+    awk '/^session$/ { ++n } /FATAL:.*rolled back|(ERROR|FATAL):.*has committed/ { --n } END { print n }'
+}
 errors() { k logs "$client" | grep -cE 'ERROR|FATAL|error:' || true; }
 declare -A first_row had_sessions had_errors
 begin() {

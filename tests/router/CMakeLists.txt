@@ -19,7 +19,7 @@ spilo_router_story(faults leader_killed=3 leader_cut leader_frozen agent_killed 
 spilo_router_story(newest_long newest access certificates reads switchover=10 holds=40 sessions slow_logins=2 router_fails
   last_transactions shutdown_in_hold drivers=2 migration)
 spilo_router_story(sessions three_drivers=2 session_state session_survey spares cancelled_begins
-  open_requests random_sessions=4 lagging_reads new_roles update without_pooling)
+  open_requests lost_scripts random_sessions=4 lagging_reads new_roles update without_pooling)
 spilo_router_story(sessions_long session_drivers=20 session_state=2 session_boundaries session_cancels
   session_warnings session_locks=5 missed_primary session_reads random_sessions=25 session_crash
   session_logins without_module hung_proxy vanished_client)

@@ -101,7 +101,7 @@ def idle_sessions() -> list[Case]:
         ),
         # The client has the tag, but only the Sync commits.
         Case(At.LATER, [SYNC], {ROLLED_BACK: ""}, begun=(extended(add(1)) + FLUSH, "C")),
-        Case(At.LATER, [COPY_END], {ROLLED_BACK: ""}, begun=COPY_BEGUN),
+        Case(At.LATER, [COPY_END], {ROLLED_BACK: ""}, begun=COPY_BEGUN, ends=True),
         closed("LISTEN news"),
         closed("SELECT pg_advisory_lock(1)"),
         closed("CREATE TEMP TABLE t ()"),

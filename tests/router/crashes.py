@@ -51,7 +51,7 @@ class Session:
     def __init__(self, case: Case, number: int, port: int = 6434) -> None:
         self.case, self.owner = case, f"case{number}"
         self.client = connect(1 + number % 2, port)
-        self.got = ""
+        self.got, self.begins_idle = "", True
         self.pid, self.port = self.client.ask(
             f"SET app.owner = {self.owner}; SET app.tenant = 0; "
             "SELECT pg_backend_pid(), inet_client_port()"
@@ -66,6 +66,7 @@ class Session:
             self.client.ask("SET synchronous_commit = remote_apply")
         for request in self.case.before:
             self.client.ask(self.own(request))
+        self.begins_idle = self.client.status == "I"
         if self.case.begun:
             self.client.send(self.case.begun[0])
             self.client.results(until=self.case.begun[1])
@@ -97,11 +98,23 @@ class Session:
         if "closed" in self.got:
             return
         try:
-            self.check_state(changed="change(" in repr(self.case) and effects != "")
+            has_run = self.repeat_lost_statement() or effects != ""
+            self.check_state(changed="change(" in repr(self.case) and has_run)
             expect(bool(self.case.ends), False, "the session goes on")
         except Closed as closed:
             expect(self.case.ends is not False or "08007" in self.got, True, closed.args)
             expect(closed.args[0] in ("57P01", "08006", "08007"), True, closed.args)
+
+    def repeat_lost_statement(self) -> bool:
+        """Outside a transaction, only this lets the session go on. Returns whether one was lost."""
+        before, lost, _ = self.got.partition(ROLLED_BACK)
+        if not lost or not (before.endswith("I,") if before else self.begins_idle):
+            return False
+        request = self.own(self.case.requests[before.count(",I,")])
+        begun = self.case.begun[0] if self.case.begun else b""
+        self.client.send(begun + (query(request) if isinstance(request, str) else request))
+        expect("40001" in self.client.results(), False, "the repeated statement fails")
+        return True
 
     def check_state(self, changed: bool) -> None:
         client = self.client

@@ -60,6 +60,7 @@ class Client:
         self.address, self.tls = (host, port), tls
         self.notifications: list[str] = []
         self.reported: dict[str, str] = {}
+        self.status = ""
         self.key = self.negotiated = b""
         self.on_warning: Callable[[str], None] = lambda text: None
         self.socket = self.connect()
@@ -125,6 +126,8 @@ class Client:
         if kind == "E" and field(body, "V") == "FATAL":
             hints = [part[1:].decode() for part in body.split(b"\0") if part[:1] in (b"D", b"H")]
             raise Closed(field(body, "C"), field(body, "M"), *hints)
+        if kind == "Z":
+            self.status = body.decode()
         if kind == "N":
             self.on_warning(field(body, "M"))
         if kind == "A":

@@ -5,6 +5,7 @@ import os
 import pathlib
 import socket
 import struct
+import subprocess
 import sys
 import threading
 import time
@@ -440,6 +441,38 @@ def open_requests(count: int) -> None:
         expect([client.results() for _ in range(1 + further)], [[]] + [["57P01"]] * further)
         expect(outcome(lambda: client.ask("SELECT 1"))[:5], "57P01")
         soon(lambda: do("backends application_name='sleeper'"), 0)
+
+
+def lost_scripts(count: int) -> None:
+    """A switchover ends a statement or a transaction of psql. No later statement runs."""
+    do("create_session_objects")
+    sleep, later = "SELECT pg_sleep(600);", "INSERT INTO games VALUES (1);"
+    scripts = [
+        ("psql", sleep, ""),
+        ("psql", sleep, later),
+        ("psql", "BEGIN; SELECT 'open';", f"COMMIT; {later}"),
+        ("nightly", sleep, later),
+    ]
+    running = [
+        subprocess.Popen(
+            [do("path_of_psql"), "-Xq", "host=127.0.0.1 port=6434", "-f", "-"],
+            env=os.environ | {"PGAPPNAME": name},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
+        for name, _, _ in scripts
+    ]
+    for process, (_, first, _) in zip(running, scripts):
+        print(first, file=process.stdin, flush=True)
+    soon(lambda: do("backends query~'pg_sleep.600|open'"), len(scripts))
+    do("switch_over_at_once")
+
+    for process, (name, first, rest) in zip(running, scripts):
+        said = process.communicate(rest, timeout=100)[1]
+        expect(process.returncode, 2, (name, first, rest, said))
+    expect(prepared([]).ask("SELECT count(*) FROM games"), "0")
 
 
 def update(count: int) -> None:

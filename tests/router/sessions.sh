@@ -217,6 +217,14 @@ revive_leader() { await_successor "$STRUCK" && revive "$STRUCK"; }
 step_session_crash() { check_sessions crash; }
 step_open_requests() { check_sessions open_requests; }
 
+path_of_psql() { echo "$PG_BIN/psql"; }
+switch_over_at_once() {
+  need ctl edit-config --force -s postgresql.long_transaction_timeout=0
+  switch_over 1
+  need ctl edit-config --force -s postgresql.long_transaction_timeout=
+}
+step_lost_scripts() { check_sessions lost_scripts; }
+
 count_workers() { router_pids 1 spilo-worker | wc -l; }
 replace_worker() { # replace_worker COMMAND…: the earlier worker has a session, so it stays
   local before

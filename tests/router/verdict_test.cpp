@@ -18,7 +18,8 @@ constexpr const char* sql_of[] = {"SELECT", "INSERT", "RETURNING", "DO", "BEGIN"
 std::string request_for(Statement statement, int number, bool is_simple) {
   const auto text = zero_ended(fmt::format("{} {}", sql_of[statement], number));
   if (is_simple) return message('Q', text);
-  return message('P', '\0' + text + int16(0)) + message('B', "\0\0"s) + message('E') + message('S');
+  return message('P', '\0' + text + int16(0)) + message('B', std::string(8, '\0')) + message('E') +
+         message('S');
 }
 
 struct Commit {
@@ -152,7 +153,7 @@ struct Simulation {
     }
     if (up_to(30) == 0) evidence.reset();
 
-    const auto settlement = settle(conversation, state, withheld, evidence, is_suspect);
+    const auto settlement = settle(conversation, state, withheld, evidence, {is_suspect});
     answers += settlement.answers;
     seen.insert(settlement.outcomes.begin(), settlement.outcomes.end());
     if (settlement.end) {
@@ -224,6 +225,83 @@ TEST_CASE("verdict: a batch without its Sync keeps the answers that come with a 
   CHECK(due_answers(conversation, Framer(), last) == 0);
   send(message('H'));
   CHECK(due_answers(conversation, Framer(), last) == last.size());
+}
+
+std::string simple(const std::string& sql) {
+  return message('Q', zero_ended(sql));
+}
+
+std::string extended(const std::string& sql,
+                     const std::string& value = "",
+                     const std::string& name = "") {
+  return message('P', zero_ended(name) + zero_ended(sql) + int16(0)) +
+         message('B',
+                 '\0' + zero_ended(name) + int16(0) + int16(1) + int32(value.size()) + value +
+                     int16(0)) +
+         message('E', std::string(5, '\0'));
+}
+
+// The server crashes after these answers, and nothing has committed.
+struct Crash {
+  explicit Crash(std::string requests, std::string answers = "", const Loss& loss = {}) {
+    Framer of_client, of_server;
+    consume(of_client, requests, buffer_size, [&](const Piece& piece) {
+      conversation.from_client(piece);
+      return true;
+    });
+    consume(of_server, answers, buffer_size, [&](const Piece& piece) {
+      conversation.from_server(piece);
+      return true;
+    });
+    settlement = settle(conversation, state, "", Evidence(std::in_place), loss);
+  }
+
+  bool goes_on_with(std::string requests) const {
+    auto lost = settlement.lost;
+    bool goes_on = !settlement.end;
+    Framer framer;
+    consume(framer, requests, longest_journal, [&](const Piece& piece) {
+      const auto next = lost ? lost->judge(piece, state) : LostStatement::Next::repeats;
+      goes_on &= next != LostStatement::Next::differs;
+      return next == LostStatement::Next::has_no_effect;
+    });
+    return goes_on;
+  }
+
+  Conversation conversation;
+  SessionState state = Simulation::new_state();
+  Settlement settlement;
+};
+
+TEST_CASE("verdict: after a lost statement, a session goes on only with that statement") {
+  const auto sync = message('S'), other = simple("DELETE");
+  const Crash plain(simple("INSERT"));
+  CHECK(plain.goes_on_with(simple("ROLLBACK") + simple("DEALLOCATE s") + simple("INSERT") + other));
+  for (const auto& next : {other,
+                           simple("ROLLBACK") + other,
+                           simple("ROLLBACK; DELETE"),
+                           simple(""),
+                           simple("ROLLBACK PREPARED 'a'"),
+                           extended("DELETE"),
+                           message('F', int32(1))})
+    CHECK(!plain.goes_on_with(next));
+
+  const Crash answered(extended("INSERT", "1") + sync, message('1') + message('2') + message('D'));
+  CHECK(answered.goes_on_with(extended("INSERT", "1", "named") + sync + other));
+  CHECK(!answered.goes_on_with(extended("INSERT", "2") + sync));
+
+  for (const auto& lost : {simple("COPY t FROM stdin"), simple(std::string(longest_journal, 'x'))})
+    CHECK(Crash(lost).settlement.end);
+  CHECK(!Crash(simple("BEGIN; INSERT; COMMIT")).goes_on_with(simple("ROLLBACK") + other));
+  CHECK(Crash(simple("BEGIN; INSERT")).goes_on_with(simple("ROLLBACK") + other));
+}
+
+TEST_CASE("verdict: a script goes on only if it has lost nothing") {
+  const Loss harmless{.is_suspect = false, .of_script = true};
+  CHECK(!Crash(simple("INSERT"), "", harmless).settlement.end);
+  CHECK(Crash(simple("INSERT"), "", {.of_script = true}).settlement.end == Reason::lost_statement);
+  CHECK(Crash(simple("BEGIN"), message('C', "BEGIN\0"s) + message('Z', "T"), harmless)
+            .settlement.end == Reason::lost_statement);
 }
 
 TEST_CASE("verdict: only a request that is known to be harmless runs again") {

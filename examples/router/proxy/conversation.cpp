@@ -55,6 +55,12 @@ void Conversation::pop_request() {
   const auto& request = awaited_.front();
   if (gets_ready_for_query(request.type)) --batch_ends_;
   if (request.flushes) --flushes_;
+  if (status_ == 'I' && answered_ && (request.type == 'P' || request.type == 'B')) {
+    if (has_gap_ || answered_->size() > longest_journal)
+      answered_.reset();
+    else
+      answered_->append(journal_, answered_bytes_, request.size);
+  }
   answered_bytes_ += request.size;
   awaited_.pop_front();
   if (!awaited_.empty()) return;
@@ -68,6 +74,12 @@ void Conversation::pop_request() {
 std::optional<std::string_view> Conversation::journal() const {
   if (has_gap_ || (awaited_.empty() && partial_request_)) return std::nullopt;
   return std::string_view(journal_).substr(answered_bytes_);
+}
+
+std::optional<std::string> Conversation::open_requests() const {
+  const auto unanswered = journal();
+  if (!answered_ || !unanswered) return std::nullopt;
+  return std::string(*answered_).append(*unanswered);
 }
 
 void Conversation::begin_request(const Piece& piece) {
@@ -130,6 +142,7 @@ void Conversation::from_server(const Piece& piece) {
   } else if (piece.type == 'Z') {
     status_ = fields.bytes(1).front();
     shown_ = {};
+    answered_.emplace();
   }
 }
 
@@ -180,6 +193,7 @@ void Conversation::commit_open_batch() {
   status_ = 'I';
   batch_has_run_ = false;
   shown_ = {};
+  answered_.emplace();
 }
 
 Conversation::Failures Conversation::fail_open_requests(const std::string& error,

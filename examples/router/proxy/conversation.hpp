@@ -51,7 +51,10 @@ class Conversation {
   // asyncpg's prepare() leaves a session so.
   bool lacks_only_sync() const { return open_batch_ && !has_open_work() && status_ == 'I'; }
   // The server has answered a Sync of the proxy.
-  void synced() { open_batch_ = false; }
+  void synced() {
+    open_batch_ = false;
+    answered_.emplace();
+  }
 
   // ---- After the loss of the server
   bool has_open_work() const;
@@ -66,6 +69,8 @@ class Conversation {
   char awaited() const { return awaited_.empty() ? '\0' : awaited_.front().type; }
   // The bytes of all such messages, if they were kept.
   std::optional<std::string_view> journal() const;
+  // The same. Outside a transaction, it begins with each answered Parse and Bind of the oldest batch.
+  std::optional<std::string> open_requests() const;
   bool has_several_batches() const { return batch_ends_ + (open_batch_ ? 1 : 0) > 1; }
   // The open batch has committed all that it has run.
   void commit_open_batch();
@@ -97,9 +102,10 @@ class Conversation {
   std::deque<Request> awaited_;               // the messages whose answer is not complete
   std::size_t batch_ends_ = 0, flushes_ = 0;  // among them
   std::string journal_;
-  std::size_t answered_bytes_ = 0;  // at the start of the journal
-  bool has_gap_ = false;            // in the journal
-  bool skipping_ = false;           // the server ignores all messages until the client sends a Sync
+  std::size_t answered_bytes_ = 0;                      // at the start of the journal
+  std::optional<std::string> answered_{std::in_place};  // see open_requests()
+  bool has_gap_ = false;                                // in the journal
+  bool skipping_ = false;  // the server ignores all messages until the client sends a Sync
   std::size_t syncs_since_execute_ = 0;
   char status_ = 'I';
   bool open_batch_ = false, partial_request_ = false, partial_answer_ = false;

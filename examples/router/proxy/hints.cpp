@@ -67,6 +67,12 @@ bool begins_transaction(std::string_view requests, const SessionState& state) {
   });
 }
 
+bool commits_transaction(std::string_view requests, const SessionState& state) {
+  return runs_any(requests, state, [](const SqlStatement& statement) {
+    return statement.has_at(0, {"commit", "end"});
+  });
+}
+
 bool only_controls_transaction(std::string_view requests, const SessionState& state) {
   return std::ranges::all_of(texts_in(requests, state), [](std::string_view sql) {
     const auto statements = statements_in(sql);

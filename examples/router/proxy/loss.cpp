@@ -86,7 +86,11 @@ void Relay::lose_server(bool is_suspect) {
 
 void Relay::settle_requests(const Evidence& evidence) {
   const auto withheld = *std::exchange(absence_->withheld, std::nullopt);
-  auto settlement = settle(conversation_, backend_.state, withheld, evidence, must_not_repeat_);
+  auto settlement = settle(conversation_,
+                           backend_.state,
+                           withheld,
+                           evidence,
+                           {.is_suspect = must_not_repeat_, .of_script = is_script_});
   client_.stream->out += settlement.answers;
   for (const auto outcome : settlement.outcomes)
     ++hub_.counts.interrupted.at(counter_of(outcome, conversation_.status()));
@@ -94,6 +98,8 @@ void Relay::settle_requests(const Evidence& evidence) {
   if (settlement.end) throw Obstacle(*settlement.end, backend_.state.obstacle_detail());
 
   if (!settlement.remainder.is_over()) remainder_ = std::move(settlement.remainder);
+  if (!lost_ && settlement.lost)
+    lost_ = std::make_unique<LostStatement>(std::move(*settlement.lost));
   absence_->statements = std::move(settlement.statements);
   must_not_repeat_ = conversation_.has_open_work();
   note_passage();

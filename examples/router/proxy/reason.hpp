@@ -33,13 +33,14 @@ enum class Reason {
   timeout,
   behind,
   lost_commit,
+  lost_statement,
   router_stop,
 };
 
 struct ReasonText {
   const char *label, *sentence;
 };
-inline constexpr std::array<ReasonText, 23> reason_texts = {{
+inline constexpr std::array<ReasonText, 24> reason_texts = {{
     {"temporary_objects", "the session has temporary objects"},
     {"held_cursor", "the session has a cursor WITH HOLD"},
     {"loaded_library", "the session has used LOAD"},
@@ -62,6 +63,7 @@ inline constexpr std::array<ReasonText, 23> reason_texts = {{
     {"timeout", "no primary was ready in time"},
     {"behind", "the next server has not replayed what the session may have read"},
     {"lost_commit", "the next primary may lack a commit that was acknowledged"},
+    {"lost_statement", "a statement or a transaction of the session was lost with its server"},
     {"router_stop", "the router stops"},
 }};
 static_assert(reason_texts.size() == static_cast<std::size_t>(Reason::router_stop) + 1);

@@ -13,6 +13,8 @@ constexpr std::size_t room_for_notifications = 4 << 20;
 Relay::Relay(Hub& hub, std::string key, Client client, Backend backend, Parameters reported)
     : hub_(hub),
       key_(std::move(key)),
+      is_script_(reported.contains("application_name") &&
+                 is_script(reported.at("application_name"))),
       client_(std::move(client)),
       backend_(std::move(backend)),
       conversation_(std::move(reported)) {
@@ -124,6 +126,7 @@ void Relay::step() {
 void Relay::forward_requests() {
   const auto forward = [&](const Piece& piece) {
     if (order_ != Order::go && holds(piece)) return false;
+    if (lost_) check_repetition(piece);
     if (!conversation_.unanswered()) sent_after_ = run_->position;
     conversation_.from_client(piece);
     note_passage();
@@ -131,7 +134,14 @@ void Relay::forward_requests() {
     backend_.stream->out += piece.raw;
     return true;
   };
-  consume(client_.framer, client_.stream->in, buffer_size, forward, rows_of_client);
+  consume(client_.framer, client_.stream->in, whole_request(), forward, rows_of_client);
+}
+
+void Relay::check_repetition(const Piece& piece) {
+  const auto next = lost_->judge(piece, backend_.state);
+  if (next == LostStatement::Next::differs)
+    throw Obstacle(Reason::lost_statement, "the client has not repeated it");
+  if (next == LostStatement::Next::repeats) lost_.reset();
 }
 
 bool Relay::holds(const Piece& piece) {
@@ -234,7 +244,7 @@ bool Relay::flush() {
     upstream->keeps_buffers = client.keeps_buffers;
     upstream->flush(client.out.size() < room);
   }
-  client.await(client.in.size() < buffer_size &&
+  client.await(client.in.size() < whole_request() &&
                (upstream == nullptr || upstream->out.size() < buffer_size));
   return ended() == before;
 }
@@ -250,9 +260,10 @@ void Relay::close(Reason reason, const std::string& detail) {
                        sentence,
                        detail.empty() ? "" : " (" + detail + ")"));
 
-  // A request may have been done, unless the server itself has said that it ends the session.
+  // A request may have been done, unless the server itself has said that it ends the session, or
+  // the request was kept from running.
   std::optional<Failure> failure;
-  if (absence_ || reason != Reason::busy)
+  if (absence_ || (reason != Reason::busy && reason != Reason::lost_statement))
     failure = failure_for(absence_ ? absence_->outcome : Outcome::unknown);
   if (awaits_verdict()) ++hub_.counts.interrupted.back();
   end("57P01", fmt::format("terminating connection because {}", sentence), failure);
@@ -264,10 +275,16 @@ void Relay::end(std::string_view code, const std::string& text, std::optional<Fa
   hub_.spares.forget(client_.identity);
   const bool tells = !code.empty() && !conversation_.within_answer();
   const bool runs = conversation_.unanswered();
+  const auto to_open_requests = [&](std::string_view severity) {
+    return error_message(severity, failure ? failure->code : code, failure ? failure->text : text);
+  };
   auto fatal = tells ? error_message("FATAL", code, text) : "";
-  if (tells && conversation_.has_open_work()) {
-    auto failures = conversation_.fail_open_requests(
-        error_message("ERROR", failure ? failure->code : code, failure ? failure->text : text));
+  if (tells && conversation_.has_open_work() && is_script_) {
+    // After an ERROR in its last statement, psql would exit with 0.
+    client_.stream->out += to_open_requests("FATAL");
+    say_farewell(hub_, std::move(client_.stream));
+  } else if (tells && conversation_.has_open_work()) {
+    auto failures = conversation_.fail_open_requests(to_open_requests("ERROR"));
     client_.stream->out += failures.now;
     say_farewell_later(
         hub_, std::move(client_.stream), client_.framer, failures.remainder, std::move(fatal));

@@ -111,6 +111,9 @@ class Relay final : public Task {
   void step();
   void forward_requests();
   bool holds(const Piece& piece);
+  void check_repetition(const Piece& piece);
+  // A request up to this size is read whole before it passes.
+  std::size_t whole_request() const { return lost_ ? longest_journal : buffer_size; }
   bool may_pass();
   void note_passage();
   void discard_requests();
@@ -155,6 +158,7 @@ class Relay final : public Task {
 
   Hub& hub_;
   const std::string key_;
+  const bool is_script_;
   Client client_;
   Backend backend_;  // without a stream once the server has stopped
   Conversation conversation_;
@@ -164,6 +168,7 @@ class Relay final : public Task {
   Episode episode_;
   std::unique_ptr<Absence> absence_;  // set while there is no server connection
   Remainder remainder_;
+  std::unique_ptr<LostStatement> lost_;  // until the client has repeated it
   std::shared_ptr<Run> run_;
   std::uint64_t joined_at_ = 0;   // the WAL position when the session came to its server
   std::uint64_t sent_after_ = 0;  // the WAL had reached this position before each open request

@@ -71,13 +71,37 @@ struct Completion {
   bool is_whole = false, ends = false, has_state = false;
 };
 
-void fail_requests(Conversation& conversation, const SessionState& state, Settlement& settlement) {
-  const auto [code, text] = failure_for(settlement.outcomes.back());
-  const bool begins = settlement.outcomes.back() == Outcome::rolled_back &&
-                      begins_transaction(conversation.journal().value_or(""), state);
+std::string_view first_batch_of(std::string_view requests) {
+  std::size_t size = 0;
+  bool ends = false;
+  for_each_message(requests, [&](const Piece& piece) {
+    size += piece.raw.size();
+    ends = gets_ready_for_query(piece.type);
+    return !ends;
+  });
+  return ends ? requests.substr(0, size) : requests;
+}
+
+// Answers the open requests with 40001. Returns a reason instead if the session can't go on then.
+std::optional<Reason> fail_requests(Conversation& conversation,
+                                    const SessionState& state,
+                                    Settlement& settlement) {
+  const auto requests = conversation.open_requests().value_or("");
+  const auto batch = first_batch_of(requests);
+  const bool begins = conversation.shown().begin || begins_transaction(batch, state);
+  // A failed transaction makes the client's next statements fail. Other losses leave no such trace.
+  if (conversation.status() == 'I' && (!begins || commits_transaction(batch, state))) {
+    settlement.lost = LostStatement::first_in(batch, state);
+    if (!settlement.lost ||
+        (conversation.has_several_batches() && begins_transaction(requests, state)))
+      return Reason::lost_statement;
+  }
+
+  const auto [code, text] = failure_for(Outcome::rolled_back);
   auto failures = conversation.fail_open_requests(error_message("ERROR", code, text), begins);
   settlement.answers += failures.now;
   settlement.remainder = std::move(failures.remainder);
+  return std::nullopt;
 }
 
 }  // namespace
@@ -154,7 +178,7 @@ Settlement settle(Conversation& conversation,
                   SessionState& state,
                   std::string_view withheld,
                   const Evidence& evidence,
-                  bool is_suspect) {
+                  const Loss& loss) {
   Settlement result{.end = obstacle_after_loss(state)};
   const auto end_if = [&](bool condition, Reason reason) {
     if (condition && !result.end) result.end = reason;
@@ -182,7 +206,7 @@ Settlement settle(Conversation& conversation,
         .has_whole_answer = completion && completion->is_whole,
         .ends_with_commit = completion && completion->ends,
         .can_be_sent_again = !result.end && journal && !shown.result && !shown.parameters,
-        .is_suspect = is_suspect,
+        .is_suspect = loss.is_suspect,
         .only_controls_transaction = journal && only_controls_transaction(*journal, state),
     }));
 
@@ -198,19 +222,15 @@ Settlement settle(Conversation& conversation,
       continue;
     }
 
-    if (outcome == Outcome::without_rows) {
-      // The error must not reach a later request, which may have committed nothing.
-      if (conversation.has_several_batches()) result.outcomes.back() = Outcome::unknown;
-      end_if(conversation.has_several_batches() || conversation.status() != 'I' ||
-                 conversation.shown().begin || state.reports() < marker.reports,
-             Reason::server_lost);
-      state.commit();
-    } else {
-      end_if(outcome != Outcome::rolled_back, Reason::server_lost);
-    }
-    if (!result.end) fail_requests(conversation, state, result);
+    // The error must not reach a later request, which may have committed nothing.
+    if (outcome == Outcome::without_rows && conversation.has_several_batches())
+      result.outcomes.back() = Outcome::unknown;
+    end_if(outcome != Outcome::rolled_back, Reason::server_lost);
+    end_if(loss.of_script, Reason::lost_statement);
+    if (!result.end) result.end = fail_requests(conversation, state, result);
     break;
   }
+  end_if(loss.of_script && conversation.status() != 'I', Reason::lost_statement);
   return result;
 }
 

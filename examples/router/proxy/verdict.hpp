@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "proxy/conversation.hpp"
+#include "proxy/lost_statement.hpp"
 #include "proxy/state.hpp"
 
 namespace router::proxy {
@@ -48,11 +49,18 @@ Failure failure_for(Outcome outcome);
 // Why the session can't go on after the loss of its server, if that is so.
 std::optional<Reason> obstacle_after_loss(const SessionState& state);
 
+// What the relay knows about a loss.
+struct Loss {
+  bool is_suspect = true;  // as in Facts
+  bool of_script = false;  // the client would ignore an error
+};
+
 struct Settlement {
   std::vector<Outcome> outcomes;  // the last one holds for all further open requests
   std::string answers;            // for the client
   Remainder remainder;
-  std::string statements;     // Parse and Close messages that the next server needs
+  std::string statements;             // Parse and Close messages that the next server needs
+  std::optional<LostStatement> lost;  // the session goes on only with this statement
   std::optional<Reason> end;  // the session can't go on; its open requests must still be failed
 };
 
@@ -62,7 +70,7 @@ Settlement settle(Conversation& conversation,
                   SessionState& state,
                   std::string_view withheld,
                   const Evidence& evidence,
-                  bool is_suspect);
+                  const Loss& loss);
 
 // The evidence for a session that needs no verdict of a server; otherwise none.
 std::optional<Evidence> own_evidence(const Conversation& conversation,
