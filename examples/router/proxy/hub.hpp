@@ -3,40 +3,15 @@
 
 #include <list>
 #include <tuple>
-#include <unordered_set>
 
 #include "proxy/plan.hpp"
+#include "proxy/scheduler.hpp"
 #include "proxy/secrets.hpp"
 #include "proxy/spares.hpp"
 #include "proxy/state.hpp"
 #include "proxy/stream.hpp"
 
 namespace router::proxy {
-
-class Relay;
-
-// One of a limited number of places. It is free again when this object ends.
-class Seat {
- public:
-  explicit Seat(std::shared_ptr<int> taken) : taken_(std::move(taken)) { ++*taken_; }
-  Seat(Seat&&) = default;
-  Seat& operator=(Seat&&) = delete;
-  ~Seat() {
-    if (taken_) --*taken_;
-  }
-
- private:
-  std::shared_ptr<int> taken_;
-};
-
-class Seats {
- public:
-  int taken() const { return *taken_; }
-  Seat take() { return Seat(taken_); }
-
- private:
-  std::shared_ptr<int> taken_ = std::make_shared<int>(0);
-};
 
 // The connections of one server.
 struct Room {
@@ -99,18 +74,9 @@ struct Hub {
     int unclaimed = 0;  // no request has followed them yet
     Time last{};
   } stall_ends;
-  Seats restores;
-  // The sessions that wait for one of these seats. Those with a request come first.
-  using Ticket = std::pair<bool, long>;
-  std::map<Ticket, Relay*> restore_queue;
-  long tickets = 0;
   std::map<Endpoint, Room> rooms;
   std::map<std::string, std::weak_ptr<Run>> runs;  // by SessionState::server_run()
-  std::list<Relay*> awake;  // the sessions with a server, by the time of their last answer
-  // A resting session needs no review until the routes change, or a hold or a survey begins.
-  std::list<Relay*> restless, resting;
-  std::map<std::pair<Service, std::optional<Endpoint>>, Seats> rests;  // no server: they sleep
-  std::unordered_set<Relay*> senders;  // their clients may not have acknowledged all bytes
+  Scheduler scheduler;
 
   Spares spares{*this};
   std::map<std::string, std::unique_ptr<Relay>> relays;  // by the client's cancel key

@@ -66,10 +66,10 @@ bool Relay::leaves_stopping_server(bool is_shutdown) {
 void Relay::leave_server(Absence::Cause cause) {
   backend_.stream.reset();
   absence_ = std::make_unique<Absence>(Absence{.cause = cause, .began = clock_now()});
-  hub_.awake.erase(std::exchange(awake_, hub_.awake.end()));
+  place_.leave_server();
   listed_.clear();
   stir();
-  if (cause != Absence::Cause::stop || is<Syncing>()) stage_ = Parked{0};
+  if (cause != Absence::Cause::stop || is<Syncing>()) enter(Parked{0});
   hub_.review_soon();
 }
 
@@ -106,10 +106,10 @@ void Relay::settle_requests(const Evidence& evidence) {
 }
 
 bool Relay::can_sleep() const {
-  return !finished && is<Relaying>() && order_ == Order::go && conversation_.at_safe_point() &&
-         client_.stream->in.empty() && backend_.stream->in.empty() && remainder_.is_over() &&
-         cancels.taken() == 0 && clock_now() >= last_answer_ + silence_before_sleep &&
-         !backend_.state.obstacle() && !backend_.state.goes_first();
+  return relays_freely() && conversation_.at_safe_point() && client_.stream->in.empty() &&
+         backend_.stream->in.empty() && remainder_.is_over() && cancels.taken() == 0 &&
+         clock_now() >= last_answer_ + silence_before_sleep && !backend_.state.obstacle() &&
+         !backend_.state.goes_first();
 }
 
 void Relay::fall_asleep() {

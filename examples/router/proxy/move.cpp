@@ -56,7 +56,7 @@ void Relay::park_if_idle() {
   if (stays() || !(is_safe || conversation_.lacks_only_sync())) return;
   if (client_.stream->in.empty() && !hub_.reached(last_answer_ + silence_before_parking)) return;
   if (is_safe)
-    stage_ = Parked{0};
+    enter(Parked{0});
   else
     send_sync(0);
 }
@@ -64,7 +64,7 @@ void Relay::park_if_idle() {
 void Relay::send_sync(int hold) {
   if (cancels.taken() > 0) return;
   backend_.stream->out += message('S');
-  stage_ = Syncing{hold};
+  enter(Syncing{hold});
 }
 
 void Relay::stay_parked(Parked& parked) {
@@ -72,7 +72,7 @@ void Relay::stay_parked(Parked& parked) {
     const auto request = remainder_.is_over() ? next_request() : std::nullopt;
     if (order_ == Order::go || stays() ||
         (request && (may_pass() || may_complete_insert(*request)))) {
-      stage_ = Relaying();
+      enter(Relaying());
       return;
     }
 
@@ -86,8 +86,11 @@ void Relay::stay_parked(Parked& parked) {
 
   if (sleeps()) return;
   if (goes_first() && !hub_.plan.route(service()).paused()) throw Obstacle(Reason::overtaken);
-  if (may_restore() && has_turn())
-    stage_ = std::make_unique<Restoring>(hub_.restores.take(), *this);
+  if (!may_restore()) return;
+  if (std::exchange(is_called_, false))
+    enter(std::make_unique<Restoring>(hub_.scheduler.take_turn(), *this));
+  else
+    place_.queue(has_request());
 }
 
 bool Relay::may_restore() const {
@@ -95,22 +98,8 @@ bool Relay::may_restore() const {
   return goes_first() ? paused && hub_.plan.resuming != 0 : !paused;
 }
 
-bool Relay::has_turn() {
-  if (std::exchange(is_called_, false)) return true;
-  if (ticket_ && ticket_->first == !has_request()) return false;
-  leave_queue();
-  ticket_ = {!has_request(), ++hub_.tickets};
-  hub_.restore_queue[*ticket_] = this;
-  return false;
-}
-
-void Relay::leave_queue() {
-  if (ticket_) hub_.restore_queue.erase(*ticket_);
-  ticket_.reset();
-}
-
 void Relay::take_turn() {
-  leave_queue();
+  place_.leave_queue();
   is_called_ = true;
   advance();
   is_called_ = false;
@@ -118,7 +107,7 @@ void Relay::take_turn() {
 
 void Relay::restore(Restoring& restoring) {
   if (!may_restore() || (backend_.stream && order_ != Order::leave)) {
-    stage_ = Parked{0};
+    enter(Parked{0});
     return;
   }
 
@@ -127,7 +116,7 @@ void Relay::restore(Restoring& restoring) {
   } catch (const Obstacle& obstacle) {
     if (!backend_.stream) throw;
     episode_.refusal = obstacle.reason;
-    stage_ = Relaying();
+    enter(Relaying());
   }
 }
 
@@ -295,9 +284,9 @@ void Relay::adopt_new_server(Restoring& restoring) {
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
 
   if (last.goes_first()) {
-    stage_ = Restored{last.server_start()};
+    enter(Restored{last.server_start()});
   } else {
-    stage_ = Relaying();
+    enter(Relaying());
     if (!has_slept) ++hub_.counts.ports[service()].moved;
   }
 }
@@ -311,7 +300,7 @@ void Relay::await_turn(const Restored& restored) {
       (!plan.served.empty() && plan.served != restored.origin))
     throw Obstacle(Reason::overtaken);
   ++hub_.counts.ports[service()].moved;
-  stage_ = Relaying();
+  enter(Relaying());
 }
 
 }  // namespace router::proxy

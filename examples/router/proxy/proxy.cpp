@@ -20,7 +20,6 @@ namespace {
 // Beyond max_clients, there is room for cancel requests and for clients that must hear the refusal.
 constexpr std::size_t spare_arrivals = 100;
 constexpr std::size_t most_named_sessions = 100;
-constexpr int most_restores = 8;
 // In a hold, each session asks for reviews. They get a fifth of the thread's time.
 constexpr int pause_per_review = 4;
 constexpr Duration longest_pause{20};
@@ -66,8 +65,7 @@ class Proxy::Loop {
     while (!stopped_) {
       hub_.poller.wait(std::max(hub_.next_review, earliest_review_));
       if (clock_now() >= std::max(hub_.next_review, earliest_review_)) review();
-      while (hub_.restores.taken() < most_restores && !hub_.restore_queue.empty())
-        hub_.restore_queue.begin()->second->take_turn();
+      while (auto* relay = hub_.scheduler.next_to_restore()) relay->take_turn();
     }
     for (const auto& [key, relay] : hub_.relays) relay->close(Reason::router_stop);
   }
@@ -91,8 +89,8 @@ class Proxy::Loop {
     lock.unlock();
 
     if (hub_.plan.routes != before.routes || !hub_.plan.is_calm())
-      while (!hub_.resting.empty()) hub_.resting.front()->stir();
-    for (auto* relay : hub_.restless)
+      while (!hub_.scheduler.resting().empty()) hub_.scheduler.resting().front()->stir();
+    for (auto* relay : hub_.scheduler.restless())
       if (before.route(relay->service()).paused() && !relay->sleeps() &&
           hub_.plan.route(relay->service()).phase == Phase::failing)
         relay->close(Reason::timeout);
@@ -118,7 +116,7 @@ class Proxy::Loop {
     check_clients();
 
     std::erase_if(hub_.others, [](const auto& task) { return task->finished; });
-    for (auto* relay : hub_.restless)
+    for (auto* relay : hub_.scheduler.restless())
       if (!relay->sleeps() || hub_.plan.closing) relay->advance();
     for (const auto& arrival : arrivals_) arrival->advance();
     for (const auto& task : hub_.others) task->advance();
@@ -126,7 +124,7 @@ class Proxy::Loop {
     std::erase_if(arrivals_, [](const auto& arrival) { return arrival->finished; });
     thin_out_restless();
     std::erase_if(hub_.pools, [](const auto& entry) { return entry.second.taken() == 0; });
-    std::erase_if(hub_.rests, [](const auto& entry) { return entry.second.taken() == 0; });
+    hub_.scheduler.drop_empty_beds();
     publish();
 
     const auto now = clock_now();
@@ -136,7 +134,7 @@ class Proxy::Loop {
 
   void thin_out_restless() {
     const bool is_calm = hub_.plan.is_calm();
-    for (auto next = hub_.restless.begin(); next != hub_.restless.end();) {
+    for (auto next = hub_.scheduler.restless().begin(); next != hub_.scheduler.restless().end();) {
       auto* relay = *next++;
       if (relay->finished)
         hub_.relays.erase(hub_.relays.find(relay->key()));
@@ -148,12 +146,14 @@ class Proxy::Loop {
   void check_clients() {
     if (clock_now() < next_client_check_) return;
     next_client_check_ = clock_now() + between_client_checks;
-    for (auto* relay : std::vector(hub_.senders.begin(), hub_.senders.end())) relay->check_client();
+    for (auto* relay :
+         std::vector(hub_.scheduler.senders().begin(), hub_.scheduler.senders().end()))
+      relay->check_client();
   }
 
   bool restores(const Progress& progress) {
     const auto& plan = hub_.plan;
-    const auto count = std::ranges::count_if(hub_.restless, [&](const Relay* relay) {
+    const auto count = std::ranges::count_if(hub_.scheduler.restless(), [&](const Relay* relay) {
       return relay->is_on_its_way() && plan.leads_to_primary(relay->service());
     });
     const bool has_turn = !plan.routes.write.paused() || progress.resumed != plan.resuming;
@@ -171,8 +171,8 @@ class Proxy::Loop {
       if (server.survey != 0) progress.surveys[endpoint].number = server.survey;
     }
     auto counts = hub_.counts;
-    for (const auto* relay : hub_.restless) relay->report(progress, counts);
-    for (const auto& [kind, sessions] : hub_.rests) {
+    for (const auto* relay : hub_.scheduler.restless()) relay->report(progress, counts);
+    for (const auto& [kind, sessions] : hub_.scheduler.beds()) {
       const auto& [service, server] = kind;
       auto& port = counts.ports[service];
       port.active += sessions.taken();

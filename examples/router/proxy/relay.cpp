@@ -20,48 +20,31 @@ Relay::Relay(Hub& hub, std::string key, Client client, Backend backend, Paramete
       conversation_(std::move(reported)) {
   client_.stream->owner = backend_.stream->owner = this;
   client_.stream->reset_if_killed();
-  awake_ = hub_.awake.end();
   join_server();
-  place_ = hub_.restless.insert(hub_.restless.end(), this);
 }
 
-Relay::~Relay() {
-  if (awake_ != hub_.awake.end()) hub_.awake.erase(awake_);
-  (rest_ == Rest::none ? hub_.restless : hub_.resting).erase(place_);
-  hub_.senders.erase(this);
-  leave_queue();
-}
-
-Relay::Rest Relay::possible_rest() const {
-  if (finished) return Rest::none;
-  if (is<Relaying>() && order_ == Order::go) return Rest::with_server;
-  return is<Parked>() && sleeps() ? Rest::asleep : Rest::none;
+// The loop must look at a session in its new stage, and only a parked one waits for a turn.
+void Relay::enter(Stage next) {
+  place_.leave_queue();
+  place_.stir();
+  stage_ = std::move(next);
 }
 
 void Relay::rest() {
-  if (rest_ != Rest::none || (rest_ = possible_rest()) == Rest::none) return;
-  hub_.resting.splice(hub_.resting.end(), hub_.restless, place_);
-  const auto server = rest_ == Rest::asleep ? std::nullopt : std::optional(backend_.endpoint);
-  rest_count_.emplace(hub_.rests[{service(), server}].take());
-}
-
-void Relay::stir() {
-  if (std::exchange(rest_, Rest::none) == Rest::none) return;
-  hub_.restless.splice(hub_.restless.end(), hub_.resting, place_);
-  rest_count_.reset();
+  if (can_rest())
+    place_.rest({service(), backend_.stream ? std::optional(backend_.endpoint) : std::nullopt});
 }
 
 void Relay::check_client() {
-  has_sent_ = !finished && client_.stream->awaits_acknowledgement();
-  if (!has_sent_) hub_.senders.erase(this);
-  if (!has_sent_) return;
+  const bool has_sent = !finished && client_.stream->awaits_acknowledgement();
+  place_.set_sender(has_sent);
+  if (!has_sent) return;
   client_.stream->end_if_peer_is_gone();
   if (client_.stream->ended) advance();
 }
 
 void Relay::join_server() {
   listed_.set(backend_.endpoint, process(), client_.stream->socket());
-  if (awake_ == hub_.awake.end()) awake_ = hub_.awake.insert(hub_.awake.end(), this);
   last_answer_ = clock_now();
   run_ = hub_.run_of(backend_.state);
   sent_after_ = run_->position;
@@ -71,7 +54,7 @@ void Relay::join_server() {
 
 void Relay::note_position() {
   const auto& state = backend_.state;
-  hub_.awake.splice(hub_.awake.end(), hub_.awake, awake_);
+  place_.note_answer();
   if (state.has(Risk::unmarked) || state.has(Risk::unconfirmed)) return;
   run_->acknowledged = std::max(run_->acknowledged, state.position());
   run_->position = std::max(run_->position, state.position().lsn);
@@ -87,7 +70,7 @@ void Relay::advance() try {
     if (stage != stage_.index()) hub_.review_soon();
     again = !finished && (!flush() || stage != stage_.index());
   }
-  if (rest_ != possible_rest()) stir();
+  if (place_.rests() && !can_rest()) stir();
 } catch (const Obstacle& obstacle) {
   close(obstacle.reason, obstacle.what());
 } catch (const std::exception& error) {
@@ -218,7 +201,7 @@ void Relay::take_answer(const Piece& piece) {
   } else if (is<Syncing>() && piece.type == 'Z' && piece.body == "I") {
     conversation_.synced();
     note_passage();
-    stage_ = Parked{std::get<Syncing>(stage_).hold};
+    enter(Parked{std::get<Syncing>(stage_).hold});
   } else if (piece.type != 'N') {
     violation("the server has sent an unexpected message");
   }
@@ -232,8 +215,8 @@ bool Relay::flush() {
   const int before = ended();
 
   const auto room = is<Relaying>() ? buffer_size : room_for_notifications;
-  if (!client.out.empty() && !std::exchange(has_sent_, true)) hub_.senders.insert(this);
-  if (possible_rest() == Rest::with_server) {
+  if (!client.out.empty()) place_.set_sender(true);
+  if (relays_freely()) {
     const bool client_waits = client.postpone();
     if (upstream->postpone() || client_waits) return true;
   }
@@ -271,7 +254,6 @@ void Relay::close(Reason reason, const std::string& detail) {
 
 void Relay::end(std::string_view code, const std::string& text, std::optional<Failure> failure) {
   finished = true;
-  stir();
   hub_.spares.forget(client_.identity);
   const bool tells = !code.empty() && !conversation_.within_answer();
   const bool runs = conversation_.unanswered();
@@ -298,7 +280,7 @@ void Relay::end(std::string_view code, const std::string& text, std::optional<Fa
     if (!runs) stream->out += message('X');
     say_farewell(hub_, std::move(stream));
   }
-  stage_ = Relaying();
+  enter(Relaying());
   client_.seats.clear();
   hub_.review_by(clock_now() + Duration(10));
 }

@@ -1,5 +1,16 @@
 // One session: it relays the bytes between a client and its server connection, and follows the plan
-// when that server must be left. README.md in this folder has the stages.
+// when that server must be left.
+//
+// How to drive it. The input is in the two streams and in Hub::plan. After any change of these, and
+// at the time that the session has asked for with Hub::review_by(), call advance(). That call does
+// all that is possible without waiting, and an extra call does no harm. The output is in the streams,
+// in the session's place in the Scheduler, and in report(). The loop also calls take_turn(),
+// check_client(), rest() and stir() for the sessions in the scheduler's lists. An Obstacle that a
+// step throws closes the session. Once `finished` is set, the loop destroys the object.
+//
+// Only enter() changes the stage; README.md in this folder lists the stages. A stage is a type that
+// owns its data, and step() calls its function. A decision that needs no socket belongs in a file of
+// its own, as in verdict.cpp and lost_statement.cpp.
 #pragma once
 
 #include <variant>
@@ -15,7 +26,6 @@ namespace router::proxy {
 class Relay final : public Task {
  public:
   Relay(Hub& hub, std::string key, Client client, Backend backend, Parameters reported);
-  ~Relay() override;
   void advance() override;
   // Tells the client the reason, and counts it.
   void close(Reason reason, const std::string& detail = "");
@@ -24,8 +34,8 @@ class Relay final : public Task {
   void check_client();
   // Leaves the reviews if nothing is left to do. Call it only while the plan is calm.
   void rest();
-  void stir();
-  // The session is the first one in Hub::restore_queue, and a seat is free.
+  void stir() { place_.stir(); }
+  // The session is Scheduler::next_to_restore().
   void take_turn();
 
   bool runs_request() const { return is<Relaying>() && conversation_.unanswered(); }
@@ -79,9 +89,12 @@ class Relay final : public Task {
   struct Restored {
     std::string origin;  // SessionState::server_start() of the last server
   };
-  template <class Stage>
+  using Stage = std::variant<Relaying, Syncing, Parked, std::unique_ptr<Restoring>, Restored>;
+  // Destroys the data of the present stage.
+  void enter(Stage next);
+  template <class Wanted>
   bool is() const {
-    return std::holds_alternative<Stage>(stage_);
+    return std::holds_alternative<Wanted>(stage_);
   }
 
   // What has happened since the last order `go`.
@@ -106,8 +119,8 @@ class Relay final : public Task {
   bool goes_first() const { return backend_.state.goes_first() && !awaits_verdict(); }
 
   // relay.cpp
-  enum class Rest { none, with_server, asleep };
-  Rest possible_rest() const;
+  bool relays_freely() const { return !finished && is<Relaying>() && order_ == Order::go; }
+  bool can_rest() const { return relays_freely() || (!finished && is<Parked>() && sleeps()); }
   void step();
   void forward_requests();
   bool holds(const Piece& piece);
@@ -143,8 +156,6 @@ class Relay final : public Task {
   void send_sync(int hold);
   void stay_parked(Parked& parked);
   bool may_restore() const;
-  bool has_turn();
-  void leave_queue();
   void restore(Restoring& restoring);
   bool is_restored(Restoring& restoring);
   bool accepts_server(Restoring& restoring);
@@ -163,7 +174,8 @@ class Relay final : public Task {
   Backend backend_;  // without a stream once the server has stopped
   Conversation conversation_;
   Passage passage_;
-  std::variant<Relaying, Syncing, Parked, std::unique_ptr<Restoring>, Restored> stage_;
+  Stage stage_;
+  Scheduler::Place place_{hub_.scheduler, *this};
   Order order_ = Order::go;
   Episode episode_;
   std::unique_ptr<Absence> absence_;  // set while there is no server connection
@@ -173,14 +185,8 @@ class Relay final : public Task {
   std::uint64_t joined_at_ = 0;   // the WAL position when the session came to its server
   std::uint64_t sent_after_ = 0;  // the WAL had reached this position before each open request
   bool must_not_repeat_ = false;  // the open requests
-  std::list<Relay*>::iterator awake_;
-  std::list<Relay*>::iterator place_;  // in Hub::restless, or in Hub::resting
-  Rest rest_ = Rest::none;
-  std::optional<Seat> rest_count_;
-  std::optional<Hub::Ticket> ticket_;
-  bool is_called_ = false;  // by take_turn()
-  bool has_sent_ = false;   // it is in Hub::senders
-  bool leaves_ = false;     // the client has sent Terminate
+  bool is_called_ = false;        // by take_turn()
+  bool leaves_ = false;           // the client has sent Terminate
   Time last_answer_{};
   ListedClient listed_;
 };

@@ -14,13 +14,13 @@ bool put_one_to_sleep(Hub& hub,
                       const Endpoint& server,
                       Limit limit = Limit::server,
                       const Identity* like = nullptr) {
-  const auto found = std::ranges::find_if(hub.awake, [&](const Relay* relay) {
+  const auto found = std::ranges::find_if(hub.scheduler.awake(), [&](const Relay* relay) {
     const auto& its = relay->identity();
     return relay->backend().endpoint == server && relay->can_sleep() &&
            (limit != Limit::role || its.user == like->user) &&
            (limit != Limit::database || its.database == like->database);
   });
-  if (found == hub.awake.end()) return false;
+  if (found == hub.scheduler.awake().end()) return false;
   (*found)->fall_asleep();
   hub.rooms[server].full_since.reset();
   return true;

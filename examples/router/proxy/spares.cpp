@@ -104,7 +104,7 @@ void Spares::begin(const Endpoint& primary) {
   for (const auto& endpoint : handover_->candidates) {
     const auto& server = hub_.plan.server(endpoint);
     if (!server.alive || server.free + server.used - server.reserve < needed) continue;
-    for (const auto* relay : hub_.awake) {
+    for (const auto* relay : hub_.scheduler.awake()) {
       const auto& identity = relay->identity();
       if (!relay->finished && relay->service() == Service::session &&
           !handover_->unfit_roles.contains(identity.user) &&
