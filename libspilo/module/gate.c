@@ -9,11 +9,19 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "replication/syncrep.h"
+#include "replication/walsender.h"
 #include "storage/latch.h"
 #include "storage/lwlock.h"
 #include "tcop/tcopprot.h"
 #include "tcop/utility.h"
 #include "utils/guc.h"
+
+// How long an answer waits for the confirmation of commits that a crash or a stop has made visible.
+#define LONGEST_DOUBT (10 * INT64CONST(1000000000))
+#define DOUBT "this primary may have commits that no standby has confirmed"
+#define DOUBT_HINT                                                                          \
+  "Start a standby. To read or dump this copy anyway, connect to the node with the option " \
+  "\"-c spilo.internal=on\", as in PGOPTIONS."
 
 static bool internal;   // a session of libspilo itself
 static bool writes;     // the transaction has begun a statement that can write
@@ -36,27 +44,52 @@ static void pause_after(int64 waited) {
   ResetLatch(MyLatch);
 }
 
-typedef enum Interrupts {
-  THROW,         // a cancel request or a termination raises its error
-  RETURN,        // both end the wait
-  IGNORE_CANCEL  // only a termination ends it
-} Interrupts;
+// Returns false if an interrupt ends a wait.
+static bool goes_on_waiting(Interrupts interrupts) {
+  if (interrupts == THROW) CHECK_FOR_INTERRUPTS();
+  return !ProcDiePending && !(QueryCancelPending && interrupts == RETURN);
+}
 
-// Waits until the server may answer. Returns false if an interrupt has ended the wait.
+bool secure_like_commit(XLogRecPtr end, Interrupts interrupts, int64 limit) {
+  if (synchronous_commit == SYNCHRONOUS_COMMIT_OFF) return true;
+  XLogFlush(end);
+  if (!SyncRepRequested()) return true;
+  const int64 began = lease_clock();
+  for (int64 waited = 0; waited < limit && end > end_of_confirmed_wal() && commits_need_standbys();
+       waited = lease_clock() - began) {
+    if (!goes_on_waiting(interrupts)) return false;
+    pause_after(waited);
+  }
+  return true;
+}
+
+// The CommandComplete that follows a commit shows nothing new, so it needs only the lease.
+static bool is_in_doubt(Interrupts interrupts) {
+  return interrupts != IGNORE_CANCEL && has_unconfirmed_commits() && commits_need_standbys();
+}
+
+static bool is_free(Interrupts interrupts) {
+  return gate_is_open() && !is_in_doubt(interrupts);
+}
+
+// Waits until the server may answer. Returns false if an interrupt or LONGEST_DOUBT has ended the wait.
 static bool await_lease(Interrupts interrupts) {
-  if (gate_is_open()) return true;
+  if (is_free(interrupts)) return true;
   const int64 began = lease_clock();
   if (is_request_proven(began)) return true;
 
-  for (int64 now = began; !gate_is_open(); now = lease_clock()) {
+  for (int64 now = began; !is_free(interrupts); now = lease_clock()) {
     const int64 proven = renew_lease(now);
     if (now < proven + LEASE_LENGTH) break;
     if (proven >= began) {
       prove_request(now);
       break;
     }
-    if (interrupts == THROW) CHECK_FOR_INTERRUPTS();
-    if (ProcDiePending || (QueryCancelPending && interrupts == RETURN)) return false;
+    if (!goes_on_waiting(interrupts)) return false;
+    if (now - began >= LONGEST_DOUBT && is_in_doubt(interrupts)) {
+      if (interrupts != THROW) return false;
+      ereport(ERROR, errcode(ERRCODE_CANNOT_CONNECT_NOW), errmsg(DOUBT), errhint(DOUBT_HINT));
+    }
     pause_after(now - began);
   }
   return true;
@@ -78,11 +111,16 @@ static bool await_rows_of_write(void) {
 static bool admits_error(void) {
   static const char cancelled[] =
       "SERROR\0VERROR\0C57014\0Mcanceling statement due to user request\0";
+  static const char doubted[] = "SERROR\0VERROR\0C57P03\0M" DOUBT "\0H" DOUBT_HINT "\0";
   // The abort that follows begins with the same two calls. A wait must not hold such a lock.
   LWLockReleaseAll();
   XLogResetInsertion();
   if (await_lease(RETURN)) return await_rows_of_write();
-  if (!ProcDiePending) send_message('E', cancelled, sizeof cancelled);
+  if (ProcDiePending) return false;
+  if (QueryCancelPending)
+    send_message('E', cancelled, sizeof cancelled);
+  else
+    send_message('E', doubted, sizeof doubted);
   QueryCancelPending = false;
   return false;
 }
@@ -93,8 +131,7 @@ static bool admits_completion(const char* tag) {
   const bool committed = !IsTransactionState() || strcmp(tag, "COMMIT") == 0;
   if (!await_lease(committed ? IGNORE_CANCEL : THROW)) return false;
   if (committed) defer_cancel();
-  const bool commit_waits = XactLastRecEnd != InvalidXLogRecPtr && GetTopTransactionIdIfAny() != 0;
-  return commit_waits || await_rows_of_write();
+  return commit_will_wait() || await_rows_of_write();
 }
 
 static bool admits(char type, const char* body, size_t length) {
@@ -160,6 +197,14 @@ void gate_before_utility(Node* statement) {
     writes = writes || ((const TransactionStmt*)statement)->gid != NULL;
   else if (is_gated())
     begin_statement(GetCommandLogLevel(statement) <= LOGSTMT_MOD);
+}
+
+bool is_internal(void) {
+  return internal;
+}
+
+bool has_begun_write(void) {
+  return writes;
 }
 
 static bool check_internal(bool* value, void** extra, GucSource source) {

@@ -4,9 +4,11 @@
 
 #include "executor/executor.h"
 #include "fmgr.h"
+#include "miscadmin.h"
 #include "session.h"
 #include "storage/ipc.h"
 #include "storage/lwlock.h"
+#include "storage/shmem.h"
 #include "tcop/utility.h"
 
 // The parameters of ProcessUtility_hook, and the same as arguments.
@@ -23,6 +25,7 @@
   plan, text, READ_ONLY_TREE() context, parameters, environment, receiver, completion
 
 static struct {
+  void (*request)(void);
   shmem_startup_hook_type startup;
   ProcessUtility_hook_type utility;
   ExecutorStart_hook_type start;
@@ -32,17 +35,25 @@ static struct {
   fmgr_hook_type call;
 } previous;
 
-// The few bytes of shared memory come from the reserve that PostgreSQL keeps for such uses.
+// The structs of a fixed size come from the reserve that PostgreSQL keeps for such uses.
+static void on_request(void) {
+  if (previous.request) previous.request();
+  RequestAddinShmemSpace(size_of_process_ids());
+}
+
 static void on_startup(void) {
   if (previous.startup) previous.startup();
   LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
+  attach_confirmation();
   attach_lease();
+  attach_rivals();
+  attach_process_ids();
   LWLockRelease(AddinShmemInitLock);
 }
 
 // The gate comes first: the session must not report or count a message that the gate discards.
 static int on_message(char type, const char* body, size_t length) {
-  if (!gate_admits(type, body, length)) return 0;
+  if (!gate_admits(type, body, length) || !sequences_admit(type)) return 0;
   if (session_reports != 0 && !session_admits(type, body, length)) return 0;
   return send_message(type, body, length);
 }
@@ -68,37 +79,47 @@ static void on_utility(UTILITY_PARAMETERS) {
   MarkerKind kind = 0;
   if (session_reports != 0)
     kind = session_before_utility(plan, text, context == PROCESS_UTILITY_TOPLEVEL);
+  rivals_on_statement();
   gate_before_utility(plan->utilityStmt);
   if (!runs_gate_command(plan->utilityStmt)) run_utility(UTILITY_ARGUMENTS);
   if (session_reports != 0) session_after_utility(plan, tag, kind, completion);
 }
 
+// The session's step comes before the executor's, in which a foreign table can start a program.
 static void on_start(QueryDesc* query, int flags) {
   if (session_reports != 0) refuse_if_lost();
+  rivals_on_statement();
   gate_before_query(query);
   resume_cancel();
+  if (session_reports != 0) session_before_query(query);
   (previous.start ? previous.start : standard_ExecutorStart)(query, flags);
-  if (session_reports != 0) mark_statement();
 }
 
-// A row can have found its way into a foreign partition. postgres_fdw commits it only later.
 static void on_finish(QueryDesc* query) {
   (previous.finish ? previous.finish : standard_ExecutorFinish)(query);
-  if (session_reports == 0) return;
-  mark_statement();
-  note_end_of_query(query);
+  sequences_after_query(query);
+  if (session_reports != 0) session_after_query(query);
 }
 
-// The commit's step comes last: from then on, a cancel request can't end the earlier steps' waits.
+// The steps that can refuse a commit come before the session writes its marker. The commit's step
+// comes last: from then on, a cancel request can't end a wait.
 static void on_transaction(XactEvent event, void* unused) {
-  if (session_reports != 0) session_on_transaction(event);
+  rivals_on_transaction(event);
+  sequences_on_transaction(event);
   gate_on_transaction(event);
+  process_ids_on_transaction(event);
+  if (session_reports != 0) session_on_transaction(event);
   watch_subscription();
   commit_on_transaction(event);
 }
 
 static void on_access(ObjectAccessType access, Oid catalog, Oid object, int part, void* argument) {
   if (previous.access) previous.access(access, catalog, object, part, argument);
+  if (access == OAT_FUNCTION_EXECUTE) {
+    rivals_on_statement();
+    sequences_on_function(object);
+    process_ids_on_function(object);
+  }
   if (session_reports != 0) session_on_access(access, object);
 }
 
@@ -118,6 +139,11 @@ static void on_call(FmgrHookEventType event, FmgrInfo* function, Datum* argument
 
 void install_hooks(void) {
   static PQcommMethods methods;
+#if PG_VERSION_NUM >= 150000
+  INSTALL(shmem_request_hook, request);
+#else
+  on_request();
+#endif
   INSTALL(shmem_startup_hook, startup);
   INSTALL(ProcessUtility_hook, utility);
   INSTALL(ExecutorStart_hook, start);

@@ -31,9 +31,23 @@ static void on_signal(int number, siginfo_t* info, void* context) {
   call_handler(number == SIGQUIT ? &previous_quit : &previous_terminate, number, info, context);
 }
 
+// Returns false if the session may have missed a notification.
+static bool leaves_in_order(void) {
+  static bool has_begun;  // an error in this function leads here again
+  if (this_connection.has_listened || this_connection.has_locked) stop_rivals();
+  if (!this_connection.has_listened) return true;
+  if (has_begun || proc_exit_inprogress || IsTransactionOrTransactionBlock()) return false;
+  has_begun = true;
+  HOLD_INTERRUPTS();
+  const bool is_complete = deliver_last_notifications();
+  RESUME_INTERRUPTS();
+  return is_complete;
+}
+
 void say_last_word(void) {
-  if (shuts_down)
-    say(SHUTDOWN);
+  if (has_spoken) return;
+  if (shuts_down || are_rivals_stopped())
+    say(leaves_in_order() ? SHUTDOWN : CRASH_OF_ANOTHER);
   else if (!PostmasterIsAliveInternal())
     say(CRASH_OF_ANOTHER);
 }

@@ -12,9 +12,6 @@
 #include "access/xloginsert.h"
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
-#include "port/atomics.h"
-#include "replication/walsender_private.h"
-#include "storage/pmsignal.h"
 #include "storage/shmem.h"
 #include "storage/spin.h"
 #include "utils/guc.h"
@@ -31,12 +28,10 @@ typedef struct Lease {
   slock_t lock;
   int64 born;  // when the server has started, or restarted after a crash
   volatile bool open;
-  int64 command;                    // the number of the agent's latest command
-  volatile int64 proven;            // the latest S
-  volatile int64 asked;             // when a process has last begun to write a probe
-  Probe oldest, newest;             // of the probes without a confirmation
-  volatile XLogRecPtr unconfirmed;  // the end of the visible commits that no standby may have
-  pg_atomic_uint32 ending_commits;  // such commits whose end is not known yet
+  int64 command;          // the number of the agent's latest command
+  volatile int64 proven;  // the latest S
+  volatile int64 asked;   // when a process has last begun to write a probe
+  Probe oldest, newest;   // of the probes without a confirmation
 } Lease;
 
 static Lease* lease;
@@ -51,50 +46,12 @@ int64 lease_clock(void) {
   return now.tv_sec * INT64CONST(1000000000) + now.tv_nsec;
 }
 
-XLogRecPtr end_of_flushed_wal(void) {
-#if PG_VERSION_NUM >= 150000
-  return GetFlushRecPtr(NULL);
-#else
-  return GetFlushRecPtr();
-#endif
-}
-
-XLogRecPtr end_of_confirmed_wal(void) {
-  return *(volatile XLogRecPtr*)&WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
-}
-
 int64 start_of_run(void) {
   return lease->born;
 }
 
 bool gate_is_open(void) {
   return lease->open;
-}
-
-static void note_unconfirmed_wal(void) {
-  const XLogRecPtr end = end_of_flushed_wal();
-  SpinLockAcquire(&lease->lock);
-  lease->unconfirmed = Max(lease->unconfirmed, end);
-  SpinLockRelease(&lease->lock);
-}
-
-void begin_unconfirmed_commit(void) {
-  pg_atomic_fetch_add_u32(&lease->ending_commits, 1);
-}
-
-void end_unconfirmed_commit(void) {
-  note_unconfirmed_wal();
-  pg_atomic_fetch_sub_u32(&lease->ending_commits, 1);
-}
-
-bool commits_are_confirmed(void) {
-  // A recovery makes each commit in the WAL visible.
-  if (lease->unconfirmed == InvalidXLogRecPtr) note_unconfirmed_wal();
-  pg_read_barrier();
-  // The end of the postmaster ends the wait of each commit, without a signal.
-  if (pg_atomic_read_u32(&lease->ending_commits) > 0 || !PostmasterIsAlive()) return false;
-  pg_read_barrier();
-  return lease->unconfirmed <= end_of_confirmed_wal();
 }
 
 void note_confirmation(int64 time) {
@@ -196,6 +153,8 @@ static const char* show_gate(void) {
 
 static const char* show_wait(void) {
   static char text[24];
+  // The agent's regular question also removes a note whose commits are confirmed by now.
+  if (lease != NULL && !RecoveryInProgress()) has_unconfirmed_commits();
   const Probe oldest = lease != NULL ? collect_probes() : (Probe){0};
   const int64 waited = oldest.end == InvalidXLogRecPtr ? 0 : lease_clock() - oldest.time;
   snprintf(text, sizeof text, INT64_FORMAT, waited / 1000000);
@@ -213,7 +172,6 @@ void attach_lease(void) {
   if (!found) {
     *lease = (Lease){.born = GetCurrentTimestamp(), .proven = NEVER, .asked = NEVER};
     SpinLockInit(&lease->lock);
-    pg_atomic_init_u32(&lease->ending_commits, 0);
   }
 }
 

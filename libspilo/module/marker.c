@@ -8,10 +8,10 @@
 #include "access/xloginsert.h"
 #include "catalog/pg_control.h"
 #include "executor/execdesc.h"
-#include "fmgr.h"
-#include "funcapi.h"
 #include "libpq/libpq.h"
 #include "miscadmin.h"
+#include "replication/syncrep.h"
+#include "replication/walsender.h"
 #include "session.h"
 #include "storage/ipc.h"
 #include "tcop/pquery.h"
@@ -32,8 +32,9 @@ static struct {
   QueryCompletion completion;
 } ending;
 
-static bool notifies, acts_outside;  // in this transaction
-static bool has_outside_marker;      // in this request
+static bool notifies;            // in this transaction
+static Outside acts_outside;     // in this transaction
+static bool has_outside_marker;  // in this request
 
 void need_report_before_commit(uint32 count) {
   if (count == 0) return;
@@ -101,14 +102,19 @@ static bool writes_markers(void) {
   return session_reports != REPORTS_FOR_READS && !RecoveryInProgress();
 }
 
-void mark_outside_action(void) {
-  acts_outside = true;
+// An operator needs a signal just when the standbys are absent, so its wait is short.
+void mark_outside_action(Outside kind) {
+  acts_outside = Max(acts_outside, kind);
   if (has_outside_marker || !writes_markers()) return;
   const XLogRecPtr end = write_marker(MARKER_OUTSIDE, InvalidTransactionId, 0);
-  secure_wal(end);
+  const int64 limit = kind == OUTSIDE_SIGNAL ? LEASE_LENGTH : NO_LIMIT;
+  if (!secure_like_commit(end, THROW, limit)) CHECK_FOR_INTERRUPTS();
   announce_effects(end > end_of_confirmed_wal());
   has_outside_marker = true;
-  resume_cancel();
+}
+
+bool has_acted_outside(void) {
+  return acts_outside != OUTSIDE_NOTHING;
 }
 
 void note_notify(void) {
@@ -118,6 +124,11 @@ void note_notify(void) {
 void mark_commit(bool prepares) {
   const TransactionId xid = prepares ? GetTopTransactionId() : GetTopTransactionIdIfAny();
   if ((!TransactionIdIsValid(xid) && !notifies) || !writes_markers()) return;
+  // The marker of a mere NOTIFY can be lost if the session does not wait for standbys.
+  if (!TransactionIdIsValid(xid) && !SyncRepRequested()) {
+    announce_effects(true);
+    return;
+  }
 
   // Without a statement, a Sync or a FunctionCall commits.
   const MarkerKind kind = runs_utility()               ? MARKER_PARTIAL
@@ -131,14 +142,13 @@ void mark_commit(bool prepares) {
 }
 
 void note_end_of_transaction(void) {
-  notifies = acts_outside = false;
+  notifies = false;
+  acts_outside = OUTSIDE_NOTHING;
 }
 
 // A function that a transaction has prepared once can run in each of its later requests.
 void mark_statement(void) {
-  if (!IsTransactionState()) return;
-  if (acts_outside || (this_connection.knows_foreign_wrapper && writes_foreign_table()))
-    mark_outside_action();
+  if (has_acted_outside() && IsTransactionState()) mark_outside_action(acts_outside);
 }
 
 // A simple query commits after its last statement, and only then sends the CommandComplete.
@@ -154,25 +164,21 @@ void note_end_of_query(const QueryDesc* query) {
   SetQueryCompletion(&ending.completion, tag, query->estate->es_processed);
 }
 
-static TransactionId prepared_transaction(const char* name) {
-  LOCAL_FCINFO(call, 0);
-  ReturnSetInfo result = {.type = T_ReturnSetInfo, .allowedModes = SFRM_ValuePerCall};
-  FmgrInfo function;
-  TransactionId found = InvalidTransactionId;
-  bool is_null;
+typedef struct {
+  const char* name;
+  TransactionId xid;
+} Prepared;
 
-  result.econtext = CreateStandaloneExprContext();
-  fmgr_info(F_PG_PREPARED_XACT, &function);
-  InitFunctionCallInfoData(*call, &function, 0, InvalidOid, NULL, (Node*)&result);
-  for (Datum value = FunctionCallInvoke(call); result.isDone != ExprEndResult;
-       value = FunctionCallInvoke(call)) {
-    // DatumGetHeapTupleHeader() is a function that only newer minor versions have.
-    HeapTupleHeader row = (HeapTupleHeader)PG_DETOAST_DATUM(value);
-    if (strcmp(TextDatumGetCString(GetAttributeByNum(row, 2, &is_null)), name) == 0)
-      found = DatumGetTransactionId(GetAttributeByNum(row, 1, &is_null));
-  }
-  FreeExprContext(result.econtext, true);
-  return found;
+static void compare_prepared(const Datum* columns, void* argument) {
+  Prepared* wanted = argument;
+  if (strcmp(TextDatumGetCString(columns[1]), wanted->name) == 0)
+    wanted->xid = DatumGetTransactionId(columns[0]);
+}
+
+static TransactionId prepared_transaction(const char* name) {
+  Prepared wanted = {.name = name};
+  for_each_row(F_PG_PREPARED_XACT, compare_prepared, &wanted);
+  return wanted.xid;
 }
 
 static MarkerKind kind_after(const PlannedStmt* plan, const char* text) {

@@ -34,6 +34,8 @@ void _PG_init(void) {
                           NULL);
   lease_init();
   gate_init();
+  rivals_init();
+  process_ids_init();
   session_init();
   install_hooks();
 }

@@ -8,7 +8,13 @@
 #include "access/xact.h"
 #include "access/xlogdefs.h"
 #include "executor/execdesc.h"
+#include "fmgr.h"
 #include "libpq/libpq.h"
+#include "storage/lock.h"
+
+static inline bool ends_transaction(XactEvent event) {
+  return event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE || event == XACT_EVENT_ABORT;
+}
 
 // ---- libraries.c
 // Loads the shared_preload_libraries of the configuration files.
@@ -27,6 +33,36 @@ typedef void (*SignalHandler)(int number, siginfo_t* info, void* context);
 extern void intercept_signal(int number, SignalHandler handler, struct sigaction* previous);
 extern void call_handler(const struct sigaction* of, int number, siginfo_t* info, void* context);
 
+// ---- builtins.c
+extern void wrap_builtin(PGFunction original, PGFunction wrapper);
+// Calls a set-returning function without arguments. `use` gets at least its first two columns.
+typedef void (*RowUse)(const Datum* columns, void* argument);
+extern void for_each_row(Oid function, RowUse use, void* argument);
+
+// ---- locks.c
+#define ANY_MODE (~0)
+extern List* held_locks(LockTagType type, LOCKMASK modes);
+// These two return OIDs, and none of a catalogue.
+extern List* locked_relations(LOCKMASK modes);
+extern List* locked_sequences(void);
+
+// ---- confirmation.c
+extern void attach_confirmation(void);
+extern XLogRecPtr end_of_flushed_wal(void);
+extern XLogRecPtr end_of_confirmed_wal(void);
+// The end of the commits that the next primary must have.
+extern XLogRecPtr acknowledged_position(void);
+// False while the primary commits alone. A waiting statement sees a change, too.
+extern bool commits_need_standbys(void);
+// Whether each visible commit is known to be on the standbys. That is not so after any start.
+extern bool commits_are_confirmed(void);
+// Whether a crash or a stop may have interrupted a commit that no standby has confirmed since.
+extern bool has_unconfirmed_commits(void);
+// A commit is about to become visible without a confirmation. A signal handler may call the first
+// function. The second one follows when the commit's WAL is flushed.
+extern void begin_unconfirmed_commit(void);
+extern void end_unconfirmed_commit(XLogRecPtr end);
+
 // ---- lease.c
 // How long a confirmation of the standbys lets this server answer, in nanoseconds. A successor
 // waits for as long: see times::answer_lease in src/ha/times.hpp.
@@ -40,12 +76,8 @@ extern bool runs_gate_command(const Node* statement);
 extern int64 lease_clock(void);
 // Unlike the start time of the postmaster, this one changes in a restart after a crash.
 extern int64 start_of_run(void);
-extern XLogRecPtr end_of_flushed_wal(void);
-extern XLogRecPtr end_of_confirmed_wal(void);
 // Whether the agent has recorded that no successor can be elected before the leader's lock expires.
 extern bool gate_is_open(void);
-// Whether each visible commit is on the standbys.
-extern bool commits_are_confirmed(void);
 // Returns the latest time at which this server is known to have had no successor. It asks the
 // standbys again when half of the lease has passed.
 extern int64 renew_lease(int64 now);
@@ -56,10 +88,6 @@ extern void note_confirmation(int64 time);
 // The standbys have confirmed WAL that was written after the present request arrived.
 extern void prove_request(int64 now);
 extern bool is_request_proven(int64 now);
-// A commit is about to become visible without a confirmation. A signal handler may call the first
-// function. The second one follows when the commit's WAL is flushed.
-extern void begin_unconfirmed_commit(void);
-extern void end_unconfirmed_commit(void);
 
 // ---- commit.c
 // Waits as a commit does until the standbys have the WAL up to `end`. Returns false if the process
@@ -71,6 +99,8 @@ extern void defer_cancel(void);
 extern void resume_cancel(void);
 // Flushes the WAL up to `end` and waits for the standbys, whatever synchronous_commit says.
 extern void secure_wal(XLogRecPtr end);
+// Whether the transaction has written, so that PostgreSQL makes its commit wait.
+extern bool commit_will_wait(void);
 extern bool runs_utility(void);
 extern void commit_on_transaction(XactEvent event);
 // Returns whether the statement is a commit itself. One of the next two calls must follow.
@@ -82,12 +112,56 @@ extern void commit_after_failed_utility(void);
 extern void watch_subscription(void);
 
 // ---- gate.c
+typedef enum Interrupts {
+  THROW,         // a cancel request or a termination raises its error
+  RETURN,        // both end the wait
+  IGNORE_CANCEL  // only a termination ends it
+} Interrupts;
+#define NO_LIMIT PG_INT64_MAX
 extern void gate_init(void);
+// Whether the session is one of libspilo itself.
+extern bool is_internal(void);
+// Whether the transaction has begun a statement that can write.
+extern bool has_begun_write(void);
+// Flushes the WAL up to `end` and waits for the standbys, as far as synchronous_commit asks for that,
+// and for at most `limit` nanoseconds. Returns false if an interrupt has ended the wait.
+extern bool secure_like_commit(XLogRecPtr end, Interrupts interrupts, int64 limit);
 // Returns whether the message may leave. It waits until that is known.
 extern bool gate_admits(char type, const char* body, size_t length);
 extern void gate_before_query(const QueryDesc* query);
 extern void gate_before_utility(Node* statement);
 extern void gate_on_transaction(XactEvent event);
+
+// ---- sequences.c
+extern void sequences_on_function(Oid function);
+extern void sequences_after_query(const QueryDesc* query);
+extern void sequences_on_transaction(XactEvent event);
+extern bool sequences_admit(char type);
+
+// ---- rivals.c
+extern void rivals_init(void);
+extern void attach_rivals(void);
+extern void rivals_on_statement(void);
+extern void rivals_on_transaction(XactEvent event);
+// A restore asks these two after it has taken its locks and channels.
+extern bool has_lock_had_rival(void);
+extern bool has_database_had_notification(void);
+// In a shutdown: from now on, a commit or an advisory lock ends its session.
+extern void stop_rivals(void);
+extern bool are_rivals_stopped(void);
+// Call this after stop_rivals(). Returns false if an open transaction may still notify.
+extern bool deliver_last_notifications(void);
+
+// ---- process_ids.c
+extern void process_ids_init(void);
+extern Size size_of_process_ids(void);
+extern void attach_process_ids(void);
+extern void process_ids_on_function(Oid function);
+extern void process_ids_on_transaction(XactEvent event);
+extern int32 login_process_id(void);
+extern void restore_process_id(int32 at_login);
+// Returns true if it has sent the notification itself, with another sender.
+extern bool replaces_notification(const char* body, size_t length);
 
 // ---- session.c; session.h has the rest
 extern void session_init(void);

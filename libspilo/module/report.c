@@ -29,7 +29,8 @@
 // What the router has from this connection.
 static struct {
   uint32 count;
-  char risks;
+  char risks, modes;
+  int length_of_defaults;  // without the origin
   XLogRecPtr position;
   struct {
     char* value;
@@ -85,6 +86,21 @@ static bool has_opted_out(void) {
   return value != NULL && parse_bool(value, &moves) && !moves;
 }
 
+// The origin follows the defaults in one entry: the module of 0.5.0 ignores further bytes there, but
+// it refuses an unknown kind of entry.
+static void report_origin(StringInfo report, StringInfo value) {
+  if (this_transaction.has_new_defaults)
+    describe_defaults(value);
+  else
+    appendBinaryStringInfo(value, reported.parts[PART_DEFAULTS].value, reported.length_of_defaults);
+  reported.length_of_defaults = value->len;
+  pq_sendint64(value, start_of_run());
+  pq_sendbyte(value, this_connection.has_changed_run);
+  pq_sendint32(value, login_process_id());
+  describe_sequence_values(value);
+  put_change(report, PART_DEFAULTS, value);
+}
+
 // The parts that a transaction can change. Call it outside of a transaction.
 static void report_changes(StringInfo report, StringInfo value) {
   static const char* in_settings;
@@ -98,10 +114,6 @@ static void report_changes(StringInfo report, StringInfo value) {
   put_change(report, PART_LOCKS, value);
   if (this_connection.has_listened) in_channels = describe_channels(value);
   put_change(report, PART_CHANNELS, value);
-  if (this_transaction.has_new_defaults) {
-    describe_defaults(value);
-    put_change(report, PART_DEFAULTS, value);
-  }
   if (settings_may_have_changed(true)) {
     in_settings = describe_settings(value, true);
     put_change(report, PART_SETTINGS, value);
@@ -130,10 +142,15 @@ static void begin_report(StringInfo report) {
   pq_sendint32(report, reported.count);
 }
 
+static bool has_new_risks(void) {
+  return this_connection.risks != reported.risks || this_connection.modes != reported.modes;
+}
+
 static void send_report(StringInfo report) {
-  if (this_connection.risks != reported.risks)
-    put_entry(report, PART_RISKS, 0, &this_connection.risks, 1);
+  const char risks[] = {this_connection.risks, this_connection.modes};
+  if (has_new_risks()) put_entry(report, PART_RISKS, 0, risks, sizeof risks);
   reported.risks = this_connection.risks;
+  reported.modes = this_connection.modes;
   report_statements(report);
   if (report->len > (int)sizeof reported.count) {
     reported.count++;
@@ -144,9 +161,16 @@ static void send_report(StringInfo report) {
 
 // Sends what a rollback would not undo, before the client can see its effect.
 static void report_in_request(void) {
-  StringInfoData report;
+  StringInfoData report, value;
   HOLD_INTERRUPTS();
   begin_report(&report);
+  if (this_request.has_new_snapshot) {
+    initStringInfo(&value);
+    describe_position(&value, NULL);
+    put_change(&report, PART_POSITION, &value);
+    pfree(value.data);
+    this_request.has_new_snapshot = false;
+  }
   send_report(&report);
   RESUME_INTERRUPTS();
 }
@@ -199,11 +223,10 @@ uint32 report_committing_state(void) {
 }
 
 uint32 report_before_message(void) {
-  const bool has_new_risks = this_connection.risks != reported.risks;
-  if (!has_new_risks && !statements_have_changed()) return 0;
-  report_in_request();
   // The router can send a Parse or a Close again, so it needs no report of them for a verdict.
-  const bool is_needed = has_new_risks || this_request.has_prepared_in_sql;
+  const bool is_needed = has_new_risks() || this_request.has_prepared_in_sql;
+  if (!has_new_risks() && !statements_have_changed() && !this_request.has_new_snapshot) return 0;
+  report_in_request();
   this_request.has_prepared_in_sql = false;
   return is_needed ? reported.count : 0;
 }
@@ -242,9 +265,10 @@ void report_at_end_of_request(bool is_idle) {
   const XLogRecPtr position =
       this_connection.risks & UNMARKED ? InvalidXLogRecPtr : needed_position();
   const bool with_position =
-      looks || (this_connection.risks & UNMARKED ? is_idle : position != reported.position);
-  if (!with_position && this_connection.risks == reported.risks && !statements_have_changed())
-    return;
+      looks || this_connection.risks & UNMARKED || position != reported.position;
+  const bool with_origin =
+      is_idle && (this_transaction.has_new_defaults || this_transaction.has_new_values);
+  if (!with_position && !with_origin && !has_new_risks() && !statements_have_changed()) return;
 
   // No request is open that could take an error, and the router must not miss a report.
   ExitOnAnyError = true;
@@ -266,6 +290,7 @@ void report_at_end_of_request(bool is_idle) {
     put_entry(&report, PART_VERDICT, 0, this_request.verdict->data, this_request.verdict->len);
   if (this_request.restore_outcome != 0)
     put_entry(&report, PART_RESTORED, 0, &this_request.restore_outcome, 1);
+  if (with_origin) report_origin(&report, &value);
   if (looks) report_changes(&report, &value);
   send_report(&report);
   MemoryContextSwitchTo(context);

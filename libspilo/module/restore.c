@@ -1,12 +1,18 @@
 // Restores a session's state on a new connection, and passes on the router's question for a verdict.
 #include "module.h"
 
+#include "catalog/namespace.h"
+#include "commands/async.h"
+#include "commands/prepare.h"
+#include "commands/sequence.h"
 #include "libpq/pqformat.h"
 #include "pgstat.h"
 #include "session.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
+#include "utils/portal.h"
+#include "utils/snapmgr.h"
 
 #define RESTORE_PREFIX "--spilo restore 1 "
 
@@ -19,9 +25,47 @@ static void give_verdict(StringInfo question) {
   this_request.verdict = &found;
 }
 
+// A login trigger has run again, and the client must not take its state for the session's own.
+// restore_settings() does the rest of a DISCARD ALL.
+static void discard_state_of_login(void) {
+  Oid schema, toast_schema;
+  PortalHashTableDeleteAll();
+  DropAllPreparedStatements();
+  Async_UnlistenAll();
+  LockReleaseSession(USER_LOCKMETHOD);
+  ResetSequenceCaches();
+  forget_sequence_values();
+  GetTempNamespaceState(&schema, &toast_schema);
+  if (!OidIsValid(schema)) return;
+  PushActiveSnapshot(GetTransactionSnapshot());
+  ResetTempTableNamespace();
+  PopActiveSnapshot();
+}
+
+// Returns whether the session comes from this run of the server. After a crash, the router can lack
+// the report of the last sequence values, so they return only after a planned stop or on this run.
+static bool restore_origin(StringInfo in, bool is_planned) {
+  if (in->cursor == in->len) return false;
+  const bool is_same_run = pq_getmsgint64(in) == start_of_run();
+  this_connection.has_changed_run = pq_getmsgbyte(in) != 0 || !is_same_run;
+  restore_process_id((int32)pq_getmsgint(in, 4));
+  if (is_planned || is_same_run) restore_sequence_values(in);
+  return is_same_run;
+}
+
+static void refuse_if_overtaken(bool listens) {
+  if (has_lock_had_rival() || (listens && has_database_had_notification()))
+    ereport(
+        ERROR,
+        errcode(ERRCODE_OBJECT_IN_USE),
+        errmsg(
+            "another client has notified, or has asked for an advisory lock of the moved session"));
+}
+
 // Any client can send such a message. So a restore trusts no byte, and has only the rights of the
 // session's role. Returns false, and changes nothing, if the server lacks WAL that the session saw.
 static bool restore(StringInfo in) {
+  bool has_position = false, has_state = false, is_same_run = false, listens = false;
   while (in->cursor < in->len) {
     const int part = pq_getmsgbyte(in);
     StringInfoData value = {0};
@@ -31,16 +75,23 @@ static bool restore(StringInfo in) {
     pq_copymsgbytes(in, value.data, value.len);
     value.data[value.len] = '\0';
 
+    if (part != PART_POSITION && part != PART_VERDICT && !has_state) {
+      discard_state_of_login();
+      has_state = this_connection.has_changed_run = true;
+    }
     if (part == PART_POSITION) {
+      has_position = true;
       if (!has_replayed(&value)) return false;
     } else if (part == PART_LOCKS) {
       restore_locks(&value);
     } else if (part == PART_DEFAULTS) {
       restore_defaults(&value);
+      is_same_run = restore_origin(&value, !has_position);
     } else if (part == PART_SETTINGS) {
       restore_settings(&value);
     } else if (part == PART_CHANNELS) {
       restore_channels(&value);
+      listens = true;
     } else if (part == PART_PARSED || part == PART_PREPARED) {
       restore_statement(&value);
     } else if (part == PART_VERDICT) {
@@ -49,6 +100,7 @@ static bool restore(StringInfo in) {
       elog(ERROR, "the session's state has a part of the unknown kind %d", part);
     }
   }
+  if (has_state && !is_same_run) refuse_if_overtaken(listens);
   return true;
 }
 

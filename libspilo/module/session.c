@@ -6,31 +6,38 @@
 #include "access/parallel.h"
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
-#include "catalog/pg_class.h"
 #include "commands/defrem.h"
 #include "executor/executor.h"
 #include "session.h"
 #include "tcop/pquery.h"
 #include "tcop/utility.h"
 #include "utils/guc.h"
-#include "utils/lsyscache.h"
 
 static bool is_two_phase;  // the last utility statement
 
 // These commands reach a file, a program or another server.
 static bool acts_outside(const Node* statement) {
   const CopyStmt* copy = (const CopyStmt*)statement;
-  if (IsA(statement, CopyStmt) && (copy->is_program || !copy->is_from))
-    return copy->filename != NULL;
   if (IsA(statement, CopyStmt))
-    return get_rel_relkind(RangeVarGetRelid(copy->relation, NoLock, true)) == RELKIND_FOREIGN_TABLE;
+    return copy->filename != NULL && (copy->is_program || !copy->is_from);
   return IsA(statement, AlterSystemStmt) || IsA(statement, CreateSubscriptionStmt) ||
          IsA(statement, AlterSubscriptionStmt) || IsA(statement, DropSubscriptionStmt);
 }
 
+// A read session must not go back behind a result, so its position is reported before that result.
+static void note_snapshot(void) {
+  this_request.has_new_snapshot = (this_connection.risks & UNMARKED) != 0;
+}
+
+static bool discards_sequences(const Node* statement) {
+  const DiscardStmt* discard = (const DiscardStmt*)statement;
+  return IsA(statement, DiscardStmt) &&
+         (discard->target == DISCARD_ALL || discard->target == DISCARD_SEQUENCES);
+}
+
 static void note_utility(const Node* statement) {
+  if (discards_sequences(statement)) forget_sequence_values();
   this_transaction.is_dirty = true;
   if (IsA(statement, VariableSetStmt)) this_transaction.has_set = true;
   if (IsA(statement, ListenStmt))
@@ -46,9 +53,11 @@ static void examine_utility(Node* statement) {
   ListCell* cell;
   is_two_phase = IsA(statement, TransactionStmt) && ((TransactionStmt*)statement)->gid != NULL;
   if (IsA(statement, TransactionStmt)) return;
+  note_snapshot();
   note_utility(statement);
   if (IsA(statement, NotifyStmt)) note_notify();
-  if (acts_outside(statement)) mark_outside_action();
+  if (acts_outside(statement)) mark_outside_action(OUTSIDE_WORK);
+  examine_tables_of_command(statement);
   if (!IsA(statement, DoStmt)) return;
   foreach (cell, ((DoStmt*)statement)->args)
     if (strcmp(lfirst_node(DefElem, cell)->defname, "language") == 0)
@@ -70,8 +79,19 @@ void session_after_utility(const PlannedStmt* plan,
                            const QueryCompletion* completion) {
   if (tag == T_LoadStmt) pin_session("loaded_library", "");
   if (tag == T_PrepareStmt) note_prepare(((PrepareStmt*)plan->utilityStmt)->name);
-  if (tag == T_CopyStmt || tag == T_TruncateStmt) mark_statement();
+  if (tag == T_CopyStmt) examine_copied_rows((const CopyStmt*)plan->utilityStmt);
   if (kind != 0) note_end_of_utility(kind, completion);
+}
+
+void session_before_query(const QueryDesc* query) {
+  note_snapshot();
+  mark_statement();
+  examine_planned_tables(query->plannedstmt);
+}
+
+void session_after_query(const QueryDesc* query) {
+  examine_routed_rows(query->estate);
+  note_end_of_query(query);
 }
 
 void session_on_access(ObjectAccessType access, Oid object) {
@@ -94,8 +114,9 @@ void session_on_transaction(XactEvent event) {
   static bool has_written;
   if (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) {
     refuse_if_lost();
-    if (uses_unlogged_table()) pin_session("unlogged_table", "");
-    has_written = XactLastRecEnd != InvalidXLogRecPtr && GetTopTransactionIdIfAny() != 0;
+    examine_locked_tables();
+    note_sequence_values();
+    has_written = commit_will_wait();
     mark_commit(event == XACT_EVENT_PRE_PREPARE);
   } else if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE) {
     // The last record of this process is that of a two-phase command.
@@ -103,6 +124,7 @@ void session_on_transaction(XactEvent event) {
     is_two_phase = false;
     note_end_of_transaction();
   } else if (event == XACT_EVENT_ABORT) {
+    doubt_sequence_values();
     is_two_phase = false;
     note_end_of_transaction();
   }
@@ -112,11 +134,25 @@ static void finish_login(void) {
   if (!pg_strong_random(this_connection.token, TOKEN_LENGTH))
     elog(FATAL, "could not generate the token of a session");
   prepare_last_word();
+  if (sends_statements_elsewhere()) this_connection.risks |= HAS_EFFECTS;
   this_connection.is_logged_in = true;
+}
+
+// An error resets the modes, so a failed transaction keeps the last ones, unless it is a new one.
+static void note_open_transaction(void) {
+  static TimestampTz began;
+  if (IsTransactionState() || !this_connection.is_logged_in)
+    this_connection.modes = modes_of_transaction();
+  else if (IsAbortedTransactionBlockState() && began != GetCurrentTransactionStartTimestamp())
+    this_connection.modes = 0;
+  began = GetCurrentTransactionStartTimestamp();
+  this_connection.risks &= ~ACTED_OUTSIDE;
+  if (has_acted_outside()) this_connection.risks |= ACTED_OUTSIDE;
 }
 
 static void finish_request(void) {
   const bool is_idle = !IsTransactionOrTransactionBlock();
+  note_open_transaction();
   if (!this_connection.is_logged_in) finish_login();
   report_at_end_of_request(is_idle);
   reset_request();
@@ -144,7 +180,7 @@ bool session_admits(char type, const char* body, size_t length) {
   else if (type != 'E' && type != 'N')
     need_report_before_commit(report_before_message());
   note_answer(type, body, length);
-  return !is_replaced;
+  return !is_replaced && !(type == 'A' && replaces_notification(body, length));
 }
 
 // A value in a file would send reports to clients that do not know them.
@@ -167,4 +203,6 @@ void session_init(void) {
                           NULL);
   settings_init();
   functions_init();
+  extensions_init();
+  sequence_values_init();
 }

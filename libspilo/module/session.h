@@ -52,11 +52,15 @@ typedef struct {
 
 // What a crash would mean for the session now.
 enum {
-  UNSETTLED = 1,    // it has state that no report has shown, and that a rollback would keep
-  UNCONFIRMED = 2,  // its last commit can be lost
-  UNMARKED = 4,     // its commits have no markers
-  HAS_EFFECTS = 8,  // it has had effects that no marker may show
+  UNSETTLED = 1,       // it has state that no report has shown, and that a rollback would keep
+  UNCONFIRMED = 2,     // its last commit can be lost
+  UNMARKED = 4,        // its commits have no markers
+  HAS_EFFECTS = 8,     // it has had effects that no marker may show
+  ACTED_OUTSIDE = 16,  // its open transaction has acted outside in an earlier request
 };
+
+// How a transaction acts outside itself.
+typedef enum { OUTSIDE_NOTHING, OUTSIDE_SIGNAL, OUTSIDE_WORK } Outside;
 
 // This state lasts as long as the process.
 typedef struct {
@@ -65,8 +69,10 @@ typedef struct {
   char token[TOKEN_LENGTH];
   const char* pinned_by;
   char pinned_detail[NAMEDATALEN];
-  bool has_listened, has_held_cursor, has_temporary_objects, knows_foreign_wrapper;
+  bool has_changed_run;  // the session has logged in on another run of a server
+  bool has_listened, has_locked, has_held_cursor, has_temporary_objects, knows_foreign_wrapper;
   char risks;
+  char modes;             // of the last transaction that was open at a ReadyForQuery
   XLogRecPtr own_commit;  // invalid once it is acknowledged
   XLogRecPtr last_commit;
 } SessionConnection;
@@ -74,7 +80,7 @@ typedef struct {
 // This state lasts until the next ReadyForQuery outside a transaction, so it can span several commits.
 typedef struct {
   bool is_dirty;  // the session's state may have changed
-  bool has_set, has_new_defaults, has_changed_catalogs, listens_anew;
+  bool has_set, has_new_defaults, has_new_values, has_changed_catalogs, listens_anew;
   bool has_unreported_commit;
   bool sends_committing;  // a report has had PART_COMMITTING
 } SessionTransaction;
@@ -82,6 +88,7 @@ typedef struct {
 // This state lasts until the next ReadyForQuery.
 typedef struct {
   bool has_prepared_in_sql;
+  bool has_new_snapshot;  // in a read session, since the last report
   char restore_outcome;
   StringInfo verdict;
 } SessionRequest;
@@ -106,7 +113,6 @@ extern void unsettle_session(void);
 extern void need_catalogs(void);
 
 // session_position.c
-extern XLogRecPtr acknowledged_position(void);
 // Without `known`, it describes the end of the visible commits.
 extern void describe_position(StringInfo out, const XLogRecPtr* known);
 extern bool has_replayed(StringInfo in);
@@ -125,14 +131,21 @@ extern const char* describe_settings(StringInfo out, bool is_first);
 extern void restore_settings(StringInfo in);
 
 // session_locks.c
-extern bool uses_unlogged_table(void);
-extern bool writes_foreign_table(void);
 extern const char* describe_locks(StringInfo out);
 extern void restore_locks(StringInfo in);
 
 // session_channels.c
 extern const char* describe_channels(StringInfo out);
 extern void restore_channels(StringInfo in);
+
+// session_sequences.c
+extern void sequence_values_init(void);
+// Call the first one before a commit, and the second one at an abort.
+extern void note_sequence_values(void);
+extern void doubt_sequence_values(void);
+extern void forget_sequence_values(void);
+extern void describe_sequence_values(StringInfo out);
+extern void restore_sequence_values(StringInfo in);
 
 // session_statements.c
 extern void note_parse(void);
@@ -154,8 +167,9 @@ extern void report_at_end_of_request(bool is_idle);
 extern void note_answer(char type, const char* body, size_t length);
 extern void need_report_before_commit(uint32 count);
 extern void note_notify(void);
-extern void mark_outside_action(void);
-// Call this before and after each statement.
+extern void mark_outside_action(Outside kind);
+extern bool has_acted_outside(void);
+// Call this before each statement.
 extern void mark_statement(void);
 extern void note_end_of_query(const QueryDesc* query);
 // Call these two around a top-level utility statement. The second gets the result of the first.
@@ -163,6 +177,20 @@ extern MarkerKind mark_utility(const PlannedStmt* plan, const char* text);
 extern void note_end_of_utility(MarkerKind kind, const QueryCompletion* completion);
 extern void mark_commit(bool prepares);
 extern void note_end_of_transaction(void);
+
+// session_tables.c
+extern void examine_planned_tables(const PlannedStmt* plan);
+extern void examine_routed_rows(const EState* state);
+extern void examine_tables_of_command(const Node* statement);
+extern void examine_copied_rows(const CopyStmt* copy);
+extern void examine_locked_tables(void);
+
+// session_extensions.c
+extern void extensions_init(void);
+// `library` can also name a language. `symbol` is the function's name in C, or empty.
+extern bool may_keep_state(const char* library, const char* symbol);
+extern bool may_act_outside(const char* library, const char* symbol);
+extern bool sends_statements_elsewhere(void);
 
 // session_functions.c
 extern void functions_init(void);
@@ -182,6 +210,7 @@ extern void say_last_word(void);
 
 // lost_transaction.c
 extern void refuse_if_lost(void);
+extern char modes_of_transaction(void);
 extern void check_utility_for_loss(const Node* statement, const char* text);
 extern bool replaces_message_of_loss(char type, const char* body, size_t length);
 
@@ -196,5 +225,7 @@ extern void session_after_utility(const PlannedStmt* plan,
                                   NodeTag tag,
                                   MarkerKind kind,
                                   const QueryCompletion* completion);
+extern void session_before_query(const QueryDesc* query);
+extern void session_after_query(const QueryDesc* query);
 extern void session_on_access(ObjectAccessType access, Oid object);
 extern void session_on_transaction(XactEvent event);

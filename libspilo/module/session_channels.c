@@ -2,25 +2,18 @@
 #include "module.h"
 
 #include "commands/async.h"
-#include "executor/executor.h"
 #include "miscadmin.h"
 #include "session.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 
+static void put_channel(const Datum* columns, void* out) {
+  put_text(out, TextDatumGetCString(columns[0]));
+}
+
 const char* describe_channels(StringInfo out) {
-  LOCAL_FCINFO(call, 0);
-  ReturnSetInfo result = {.type = T_ReturnSetInfo, .allowedModes = SFRM_ValuePerCall};
-  FmgrInfo function;
-
-  result.econtext = CreateStandaloneExprContext();
-  fmgr_info(F_PG_LISTENING_CHANNELS, &function);
-  InitFunctionCallInfoData(*call, &function, 0, InvalidOid, NULL, (Node*)&result);
-  for (Datum name = FunctionCallInvoke(call); result.isDone != ExprEndResult;
-       name = FunctionCallInvoke(call))
-    put_text(out, TextDatumGetCString(name));
-  FreeExprContext(result.econtext, true);
-
+  need_catalogs();
+  for_each_row(F_PG_LISTENING_CHANNELS, put_channel, out);
   if (out->len <= LARGEST_PART) return NULL;
   resetStringInfo(out);
   return "too_large";

@@ -11,7 +11,6 @@
 #include "session.h"
 #include "utils/builtins.h"
 #include "utils/fmgrtab.h"
-#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
@@ -23,6 +22,7 @@ enum {
   SETS_SEED,
   BINDS_TO_SERVER,
   NOTIFIES,
+  SIGNALS,
   ACTS_OUTSIDE
 };
 
@@ -47,7 +47,7 @@ static const struct {
     {"pg_notify", NOTIFIES},
     {"be_lo_export", ACTS_OUTSIDE},
     {"pg_backup_stop", ACTS_OUTSIDE},
-    {"pg_cancel_backend", ACTS_OUTSIDE},
+    {"pg_cancel_backend", SIGNALS},
     {"pg_create_restore_point", ACTS_OUTSIDE},
     {"pg_drop_replication_slot", ACTS_OUTSIDE},
     {"pg_logical_emit_message", ACTS_OUTSIDE},
@@ -56,39 +56,37 @@ static const struct {
     {"pg_replication_origin_advance", ACTS_OUTSIDE},
     {"pg_replication_slot_advance", ACTS_OUTSIDE},
     {"pg_stop_backup", ACTS_OUTSIDE},
-    {"pg_terminate_backend", ACTS_OUTSIDE},
+    {"pg_terminate_backend", SIGNALS},
 };
 
-// Libraries with volatile functions that keep nothing in a session but settings.
-static const char* const known_stateless =
-    "plpgsql adminpack amcheck autoinc dblink file_fdw insert_username lo moddatetime pageinspect "
-    "pg_buffercache pg_cron pg_freespacemap pg_prewarm pg_stat_statements pg_surgery pg_trgm "
-    "pg_visibility pg_walinspect pgaudit pgcrypto pgrowlocks pgstattuple postgis postgres_fdw "
-    "refint "
-    "sslinfo tablefunc tcn uuid-ossp";
-// Those of them that act outside the transaction.
-static const char* const known_to_act_outside = "adminpack dblink pg_surgery";
-
-static char* further_stateless;
 static char effects[FirstNormalObjectId];
 
-// A file's name can go on with a version or a suffix.
-static bool is_listed(const char* name, const char* list) {
-  for (size_t length; *(list += strspn(list, ", ")) != '\0'; list += length) {
-    length = strcspn(list, ", ");
-    if (strncmp(name, list, length) == 0 && strchr("-.", name[length]) != NULL) return true;
+static char effect_of(const char* symbol) {
+  for (size_t row = 0; row < lengthof(notable_builtins); row++) {
+    const char* prefix = notable_builtins[row].prefix;
+    if (strncmp(symbol, prefix, strlen(prefix)) == 0) return notable_builtins[row].effect;
   }
-  return false;
+  return HARMLESS;
 }
 
-static bool is_stateless(const char* name) {
-  return is_listed(name, known_stateless) || is_listed(name, further_stateless);
+static void note_effect(char effect, Oid function) {
+  if (effect == HARMLESS) return;
+  this_transaction.is_dirty = true;
+  if (effect == SETS) this_transaction.has_set = true;
+  if (effect == TAKES_LOCK) {
+    this_connection.has_locked = true;
+    unsettle_session();
+  }
+  if (effect == NOTIFIES) note_notify();
+  if (effect == SIGNALS) mark_outside_action(OUTSIDE_SIGNAL);
+  if (effect == ACTS_OUTSIDE || effect == BINDS_TO_SERVER) mark_outside_action(OUTSIDE_WORK);
+  if (effect == SETS_SEED) pin_session("random_seed", "");
+  if (effect == BINDS_TO_SERVER) pin_session("extension_state", get_func_name(function));
 }
 
-static void note_library(const char* name) {
-  if (!is_stateless(name)) pin_session("extension_state", name);
-  if (!is_listed(name, known_stateless) || is_listed(name, known_to_act_outside))
-    mark_outside_action();
+// The executor calls this when it prepares an expression, at least once in each transaction.
+void note_function(Oid function) {
+  note_effect(function < FirstNormalObjectId ? effects[function] : CHANGES_STATE, function);
 }
 
 static void note_language(Oid oid, bool is_volatile) {
@@ -96,9 +94,9 @@ static void note_language(Oid oid, bool is_volatile) {
   if (!HeapTupleIsValid(row)) return;
   const FormData_pg_language language = *(Form_pg_language)GETSTRUCT(row);
   ReleaseSysCache(row);
-  if (!is_stateless(NameStr(language.lanname)))
+  if (may_keep_state(NameStr(language.lanname), ""))
     pin_session("extension_state", NameStr(language.lanname));
-  if (is_volatile && !language.lanpltrusted) mark_outside_action();
+  if (is_volatile && !language.lanpltrusted) mark_outside_action(OUTSIDE_WORK);
 }
 
 void note_inline_code(const char* language) {
@@ -116,7 +114,17 @@ static bool is_support_function(Form_pg_proc function) {
 static const char* text_in(HeapTuple row, AttrNumber column) {
   bool is_null;
   const Datum value = SysCacheGetAttr(PROCOID, row, column, &is_null);
-  return is_null ? "internal" : TextDatumGetCString(value);
+  return is_null ? "" : TextDatumGetCString(value);
+}
+
+// A function can keep state although it says IMMUTABLE, as hll_set_defaults() does.
+static void note_library(HeapTuple row, bool is_volatile) {
+  const char *path = text_in(row, Anum_pg_proc_probin), *slash = strrchr(path, '/');
+  const char *library = slash == NULL ? path : slash + 1,
+             *symbol = text_in(row, Anum_pg_proc_prosrc);
+  if (may_keep_state(library, symbol))
+    pin_session("extension_state", may_keep_state(library, "") ? library : symbol);
+  if (is_volatile && may_act_outside(library, symbol)) mark_outside_action(OUTSIDE_WORK);
 }
 
 void examine_function(Oid oid) {
@@ -131,47 +139,16 @@ void examine_function(Oid oid) {
 
   const bool is_volatile = function->provolatile == PROVOLATILE_VOLATILE;
   if (function->prorettype == FDW_HANDLEROID) this_connection.knows_foreign_wrapper = true;
-  if (function->prolang != ClanguageId && function->prolang != INTERNALlanguageId) {
-    if (function->prolang != SQLlanguageId) note_language(function->prolang, is_volatile);
-  } else if (is_volatile && !is_support_function(function)) {
-    const char* path = text_in(row, Anum_pg_proc_probin);
-    const char* slash = strrchr(path, '/');
-    note_library(slash == NULL ? path : slash + 1);
-    if (strcmp(text_in(row, Anum_pg_proc_prosrc), "dblink_connect") == 0)
-      pin_session("extension_state", "dblink_connect");
-  }
+  if (function->prolang == INTERNALlanguageId)
+    note_effect(effect_of(text_in(row, Anum_pg_proc_prosrc)), oid);
+  else if (function->prolang == ClanguageId && !is_support_function(function))
+    note_library(row, is_volatile);
+  else if (function->prolang != ClanguageId && function->prolang != SQLlanguageId)
+    note_language(function->prolang, is_volatile);
   ReleaseSysCache(row);
 }
 
-// The executor calls this when it prepares an expression, at least once in each transaction.
-void note_function(Oid function) {
-  const char effect = function < FirstNormalObjectId ? effects[function] : CHANGES_STATE;
-  if (effect == HARMLESS) return;
-  this_transaction.is_dirty = true;
-  if (effect == SETS) this_transaction.has_set = true;
-  if (effect == TAKES_LOCK) unsettle_session();
-  if (effect == NOTIFIES) note_notify();
-  if (effect == ACTS_OUTSIDE || effect == BINDS_TO_SERVER) mark_outside_action();
-  if (effect == SETS_SEED) pin_session("random_seed", "");
-  if (effect == BINDS_TO_SERVER) pin_session("extension_state", get_func_name(function));
-}
-
 void functions_init(void) {
-  DefineCustomStringVariable("spilo.stateless_libraries",
-                             "Lists libraries and languages whose use lets a session still move.",
-                             NULL,
-                             &further_stateless,
-                             "",
-                             PGC_SUSET,
-                             GUC_NOT_IN_SAMPLE,
-                             NULL,
-                             NULL,
-                             NULL);
-  for (int at = 0; at < fmgr_nbuiltins; at++) {
-    for (size_t row = 0; row < lengthof(notable_builtins); row++) {
-      const char* prefix = notable_builtins[row].prefix;
-      if (strncmp(fmgr_builtins[at].funcName, prefix, strlen(prefix)) == 0)
-        effects[fmgr_builtins[at].foid] = notable_builtins[row].effect;
-    }
-  }
+  for (int at = 0; at < fmgr_nbuiltins; at++)
+    effects[fmgr_builtins[at].foid] = effect_of(fmgr_builtins[at].funcName);
 }

@@ -8,7 +8,6 @@
 #include "access/xlogrecovery.h"
 #endif
 #include "libpq/pqformat.h"
-#include "replication/syncrep.h"
 #include "session.h"
 
 // The end of the WAL whose commits a session sees. With `at_most`, it includes the record that a
@@ -31,11 +30,6 @@ static XLogRecPtr visible_position(TimeLineID* timeline, bool at_most) {
   position = GetXLogInsertRecPtr();
   if (at_most && position % XLOG_BLCKSZ <= SizeOfXLogLongPHD) position -= position % XLOG_BLCKSZ;
   return position;
-}
-
-// The end of the commits that the next primary must have.
-XLogRecPtr acknowledged_position(void) {
-  return SyncRepStandbyNames[0] != '\0' ? end_of_confirmed_wal() : end_of_flushed_wal();
 }
 
 void describe_position(StringInfo out, const XLogRecPtr* known) {

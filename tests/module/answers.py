@@ -69,8 +69,8 @@ class Server:
             return True
         return False
 
-    def stop(self) -> None:
-        run("pg_ctl", "-D", self.data, "-m", "immediate", "stop")
+    def stop(self, mode: str = "immediate") -> None:
+        run("pg_ctl", "-D", self.data, "-m", mode, "stop")
 
     def client(self, **startup: str) -> Client:
         return Client("127.0.0.1", self.port, tls="off", **startup)
@@ -295,29 +295,92 @@ def retries(row: int) -> tuple[Request, Request]:
     return Request(insert + " ON CONFLICT DO NOTHING"), Request(insert)
 
 
-def test_retry_of_terminated_commit_waits() -> None:
+def test_terminated_commit_stays_invisible() -> None:
     set_gate("open")
     with Stall():
         first = Request("INSERT INTO t VALUES (1)").waits_for("SyncRep")
         requests = [request.waits_for("transactionid") for request in retries(1)]
         first.terminate()
-        expect(first, "N57P01 closed none")
-        for request in requests:
-            request.waits_for("SyncRep")
-        expect(Request("SELECT FROM t WHERE n = 1"), "TDC")
+        expect(first, " closed none")
+        first.waits_for("SyncRep")
+        expect(Request("SELECT FROM t WHERE n = 1"), "TC")
     expect(requests[0], "C")
     expect(requests[1], "E23505")
+    first.waits_for("")  # the process ends after its commit
 
 
-def test_retry_of_terminated_commit_prepared_waits() -> None:
+def test_terminated_commit_prepared_stays_invisible() -> None:
     set_gate("open")
-    primary.own.ask("BEGIN; INSERT INTO t VALUES (NULL); PREPARE TRANSACTION 'a'")
+    primary.own.ask("BEGIN; INSERT INTO t VALUES (5); PREPARE TRANSACTION 'a'")
     with Stall():
         first = Request("COMMIT PREPARED 'a'").waits_for("SyncRep")
         first.terminate()
-        expect(first, "N57P01 closed none")
-        retry = Request("COMMIT PREPARED 'a'").waits_for("SyncRep")
-    expect(retry, "E42704")
+        expect(first, " closed none")
+        expect(Request("SELECT FROM t WHERE n = 5"), "TC")
+        expect(Request("COMMIT PREPARED 'a'"), "E55000")
+    until(lambda: primary.client().ask("COMMIT PREPARED 'a'") == "42704", "the commit")
+
+
+def test_sequence_value_waits_for_its_record() -> None:
+    set_gate("open")
+    take = "SELECT nextval('s1')"
+    primary.own.ask("CREATE SEQUENCE s1; CREATE SEQUENCE s2")
+    expect(Request("SELECT nextval('s2')"), "TDC")
+    with Stall():
+        first = Request(take).waits_for("SyncRep")
+        cases = {
+            take: "TDC",
+            f"BEGIN; {take}; SELECT txid_current(); COMMIT": "CTDCTDCC",
+            f"BEGIN; SAVEPOINT a; {take}; ROLLBACK TO a; COMMIT": "CCTDCCC",
+            f"BEGIN; {take}; ROLLBACK": "CTDCC",
+            f"{take}; SELECT 1 / 0": "TDCE22012",
+        }
+        requests = [Request(sql).waits_for("Extension") for sql in cases]
+        cancelled = Request(take).waits_for("Extension")
+        cancelled.cancel()
+        expect(cancelled, "TDE57014")
+        expect(Request("SELECT nextval('s2')"), "TDC")
+        expect(Request(take, options="-c synchronous_commit=local"), "TDC")
+    for request, answer in zip([first, *requests], ["TDC", *cases.values()]):
+        expect(request, answer)
+
+
+def test_wait_for_sequence_ends_when_primary_commits_alone() -> None:
+    set_gate("open")
+    primary.own.ask("CREATE SEQUENCE s3")
+    with Stall():
+        primary.own.ask("SELECT nextval('s3')")
+        request = Request("SELECT nextval('s3')").waits_for("Extension")
+        primary.own.ask("ALTER SYSTEM SET synchronous_standby_names = ''")
+        primary.own.ask("SELECT pg_reload_conf()")
+        expect(request, "TDC")
+    primary.own.ask("ALTER SYSTEM RESET synchronous_standby_names")
+    primary.own.ask("SELECT pg_reload_conf()")
+    until(lambda: primary.own.ask("SELECT sync_state FROM pg_stat_replication") == "sync", "sync")
+    primary.own.ask("CHECKPOINT")  # the checkpointer makes the setting apply to commits
+
+
+def test_router_session_signals_and_notifies_without_standby() -> None:
+    def risks(request: Request) -> int:
+        """Those of the last report."""
+        found = 0
+        while (answer := request.client.receive())[0] != "Z":
+            assert answer[0] != "E", answer
+            if answer[0] == "~" and answer[1][-15] == 11:
+                found = answer[1][-2]
+        return found
+
+    set_gate("open")
+    router, has_effects = {"spilo.reports": "1"}, 8
+    signal_sql, program = "SELECT pg_cancel_backend(0)", "COPY t TO PROGRAM 'cat >/dev/null'"
+    with Stall():
+        assert risks(Request(signal_sql, **router)) == has_effects
+        for sql in "NOTIFY a", "SELECT pg_notify('a', '')", signal_sql, program:
+            request = Request(sql, options="-c synchronous_commit=local", **router)
+            assert risks(request) == has_effects, sql
+        notify = Request("NOTIFY a", **router).waits_for("SyncRep")
+        copy = Request(program, **router).waits_for("Extension")
+    assert (risks(notify), risks(copy)) == (0, 0)
 
 
 def test_retry_beside_killed_postmaster_gets_no_answer() -> None:
@@ -348,15 +411,45 @@ def test_retry_after_crash_waits() -> None:
     expect(first, "N57P01 closed none", "N57P02 closed none")
     expect(reader, "N57P01 closed none", "N57P02 closed none")
     primary.start()
-    reader = Request("SELECT FROM t WHERE n = 2").waits_for("Extension")
     set_gate("open")
-    expect(reader, "TDC")
-    requests = [request.waits_for("SyncRep") for request in retries(2)]
+    reader = Request("SELECT FROM t WHERE n = 2").waits_for("Extension")
+    requests = [request.waits_for("Extension") for request in retries(2)]
     standby.start()
+    expect(reader, "TDC")
     until(lambda: primary.own.ask("SELECT sync_state FROM pg_stat_replication") == "sync", "sync")
     expect(Request("INSERT INTO t VALUES (NULL)"), "C")
     expect(requests[0], "C")
     expect(requests[1], "E23505")
+
+
+def test_reads_fail_only_after_interrupted_commits() -> None:
+    def restart() -> None:
+        primary.stop("fast")
+        primary.start()
+        set_gate("open")
+
+    expect(Request("INSERT INTO t VALUES (NULL)"), "C")
+    standby.stop()
+    restart()
+    expect(Request("SELECT FROM t WHERE n = 6"), "TC")
+
+    first = Request("INSERT INTO t VALUES (6)").waits_for("SyncRep")
+    first.terminate()
+    expect(first, " closed none")
+    restart()  # the shutdown ends the wait
+    restart()
+    reader, error = Request("SELECT FROM t WHERE n = 6"), Request("TABLE unknown")
+    for request in reader, error:
+        kind, body = request.client.receive()
+        assert kind == "E" and b"57P03" in body and b"spilo.internal=on" in body, body
+    assert primary.own.ask("SELECT n FROM t WHERE n = 6") == "6"
+
+    standby.start()
+    until(lambda: primary.client().ask("SELECT n FROM t WHERE n = 6") == "6", "the standby")
+    standby.stop()
+    restart()
+    expect(Request("SELECT FROM t WHERE n = 6"), "TDC")
+    standby.start()
 
 
 def test_subscription_confirms_what_standby_has() -> None:
@@ -407,4 +500,4 @@ def run_tests(tests: dict[str, Any], *further_settings: str) -> None:
 primary: Server
 standby: Server
 if __name__ == "__main__":
-    run_tests(globals())
+    run_tests(globals(), "wal_retrieve_retry_interval=50ms")

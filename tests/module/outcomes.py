@@ -12,7 +12,7 @@ from reporting_session import Session, prepared, restore_request
 from protocol_client import FLUSH, SYNC, Closed, execute, parse, query
 from session_states import Request, expect
 
-UNSETTLED, UNCONFIRMED, UNMARKED, HAS_EFFECTS = 1, 2, 4, 8
+UNSETTLED, UNCONFIRMED, UNMARKED, HAS_EFFECTS, ACTED_OUTSIDE = 1, 2, 4, 8, 16
 
 
 def run(*texts: str) -> bytes:
@@ -106,6 +106,17 @@ def markers_tell_the_outcome() -> None:
         ("TABLE far", "none"),
         ("INSERT INTO far VALUES (1)", "o"),
         ("INSERT INTO parts VALUES (1)", "o"),
+        ("WITH moved AS (DELETE FROM far RETURNING n) TABLE moved", "o"),
+        ("COPY parts FROM '/dev/null'", "none"),
+        ("COPY (VALUES (1)) TO PROGRAM 'cat >one'", "o"),
+        ("COPY parts FROM 'one'", "o"),
+        ("BEGIN; TRUNCATE parts; ROLLBACK", "o"),
+        ("CREATE EXTENSION file_fdw; CREATE SERVER files FOREIGN DATA WRAPPER file_fdw", "f"),
+        ("CREATE FOREIGN TABLE file (n int) SERVER files OPTIONS (filename 'one')", "f"),
+        ("CREATE FOREIGN TABLE job (n int) SERVER files OPTIONS (program 'echo 1')", "f"),
+        ("TABLE file", "none"),
+        ("TABLE job", "o"),
+        ("SELECT traps.unknown(0)", "none"),
         (insert, "f"),
     ]
     for request, kind in cases:
@@ -140,6 +151,8 @@ def risks_are_reported() -> None:
     expect(risks("SET a.b = 1; COMMIT; BEGIN"), UNSETTLED)
     expect(risks("SET a.b = 1; COMMIT; BEGIN", "END"), 0)
     expect(risks("SET synchronous_commit = off", insert), UNCONFIRMED)
+    expect(risks("BEGIN", "TABLE job", "SELECT 1") & ACTED_OUTSIDE, ACTED_OUTSIDE)
+    expect(risks("BEGIN", "TABLE job", "END") & ACTED_OUTSIDE, 0)
     expect(risks("SELECT 1", reports="2"), UNMARKED)
     expect(risks(insert, "SELECT 1", reports="2"), UNMARKED | HAS_EFFECTS)
 

@@ -8,7 +8,7 @@ sys.path.append(str(pathlib.Path(__file__).parent.parent / "router"))
 from protocol_client import Client, Closed, Message, message, parse  # noqa: E402
 from session_states import Request, expect  # noqa: E402
 
-PORT = int(sys.argv[1])
+PORT = int(sys.argv[1]) if sys.argv[1].isdigit() else 0  # or the program sets it
 POSITION, LOCKS, DEFAULTS, SETTINGS, CHANNELS, PARSED, PREPARED = range(1, 8)
 SERVER, OBSTACLE, RESTORED, RISKS, COMMITTING, VERDICT = range(8, 14)
 Parts = dict[tuple[int, int], bytes]
@@ -86,13 +86,16 @@ class Session(Client):
         self.input.read()
         self.close()
         self.lost = obstacle
-        if obstacle:
-            return
+        if not obstacle:
+            expect(self.restore(parts), "", "the restore")
+            expect(self.parts.get((RESTORED, 0)), b"d", "the restore")
+
+    def restore(self, parts: Parts, is_planned: bool = True) -> str:
+        """Logs in again. Only after a planned stop does a router leave out the position."""
         self.open()
-        del parts[POSITION, 0]
+        parts = {key: it for key, it in parts.items() if key[0] != POSITION or not is_planned}
         unnamed = any(key[0] == PARSED and value[0] == 0 for key, value in parts.items())
-        self.ask(restore_request(parts) + (b"" if unnamed else message("C", b"S\0")))
-        expect(self.parts.get((RESTORED, 0)), b"d", "the restore")
+        return self.ask(restore_request(parts) + (b"" if unnamed else message("C", b"S\0")))
 
     def close(self) -> None:
         if not self.lost:

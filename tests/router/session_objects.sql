@@ -5,6 +5,7 @@ DROP TABLE IF EXISTS tenants, games, widens, visits, staging, parted CASCADE;
 DROP DOMAIN IF EXISTS telling;
 CREATE EXTENSION IF NOT EXISTS dblink;
 CREATE SEQUENCE IF NOT EXISTS numbers;
+CREATE SEQUENCE IF NOT EXISTS others;
 CREATE TABLE games (seed int);
 CREATE TABLE widens (a int);
 ALTER TABLE widens OWNER TO app;
@@ -49,7 +50,14 @@ CREATE FUNCTION traps.other() RETURNS int LANGUAGE plother AS 'BEGIN RETURN 1; E
 CREATE FUNCTION traps.other_definer() RETURNS int LANGUAGE plother SECURITY DEFINER
   AS 'BEGIN RETURN 1; END';
 CREATE FUNCTION traps.reseed(float8) RETURNS void LANGUAGE internal AS 'setseed';
+-- These say IMMUTABLE: one of a known library, one of an unknown library, and one with state.
+CREATE FUNCTION traps.same(text) RETURNS text LANGUAGE c IMMUTABLE STRICT
+  AS '$libdir/fuzzystrmatch', 'soundex';
+CREATE FUNCTION traps.unknown(bigint) RETURNS bigint LANGUAGE c IMMUTABLE
+  AS '$libdir/dict_snowball', 'dsnowball_init';  -- it takes 0 for an empty list, and fails
+CREATE FUNCTION traps.weak(bool) RETURNS bool LANGUAGE c IMMUTABLE
+  AS '$libdir/isn', 'accept_weak_input';
 
 GRANT USAGE ON SCHEMA traps TO app;
-GRANT ALL ON tenants, games, numbers, visits, staging, parted, traps.entry TO app;
+GRANT ALL ON tenants, games, numbers, others, visits, staging, parted, traps.entry TO app;
 GRANT SELECT ON tenants TO clerk;

@@ -39,6 +39,7 @@ SJIS_NAME = "\u8868".encode("sjis")
 SJIS_BIND = message("B", b"\0" + SJIS_NAME + bytes(7)) + message("E", bytes(5))
 SJIS_SHOW = "SELECT current_setting(U&'a.\\8868') = U&'\\8868'"
 OLD_STRINGS = "SET escape_string_warning = off; SET standard_conforming_strings = off"
+KEEP_NUMBER = "SELECT enter('n', nextval('numbers')::text)"
 # What a session does, what it asks after a move, and the answer.
 MOVED: list[tuple[list[Request], Request, str]] = [
     (["SET work_mem = '7MB'", "SET search_path = ''"], "SHOW work_mem; SHOW search_path", '7MB,""'),
@@ -117,11 +118,20 @@ MOVED: list[tuple[list[Request], Request, str]] = [
     (["BEGIN; CREATE TEMP TABLE t (); ROLLBACK"], "SELECT 1", "1"),
     (["DECLARE c CURSOR WITH HOLD FOR SELECT 1", message("C", b"Pc\0")], "FETCH c", "34000"),
     (["SELECT dblink_get_connections()"], "SELECT 1", "1"),
+    (["SELECT traps.same('a')"], "SELECT 1", "1"),
+    ([KEEP_NUMBER], "SELECT lastval() = context('n')::int", "t"),
+    (
+        [KEEP_NUMBER, "SELECT nextval('others')"],
+        "SELECT currval('numbers')::text = context('n')",
+        "t",
+    ),
+    ([KEEP_NUMBER], "SELECT nextval('numbers') = lastval(), lastval() > context('n')::int", "t|t"),
+    ([KEEP_NUMBER, "DISCARD SEQUENCES"], "SELECT lastval()", "55000"),
+    ([KEEP_NUMBER], "SELECT currval('others')", "55000"),
 ]
 # State whose use fails after a move.
 LOST: list[tuple[list[Request], Request, str]] = [
-    (["SELECT nextval('numbers')"], "SELECT lastval() > 0", "55000"),
-    (["SELECT nextval('numbers')"], "SELECT currval('numbers') > 0", "55000"),
+    ([KEEP_NUMBER, "BEGIN; SELECT nextval('numbers'); ROLLBACK"], "SELECT lastval()", "55000"),
     ([parse("", "SELECT 1 -- " + "x" * (5 << 20))], execute(""), "26000"),
 ]
 # What a session does, and the reason for which it is closed.
@@ -142,7 +152,9 @@ CLOSED: list[tuple[list[Request], str]] = [
     (["SELECT dblink_connect('nonsense')"], "extension_state"),
     (["SELECT traps.other()"], "extension_state"),
     (["SELECT traps.other_definer()"], "extension_state"),
-    (["SELECT traps.reseed(0.5)"], "extension_state"),
+    (["SELECT traps.reseed(0.5)"], "random_seed"),
+    (["SELECT traps.unknown(0)"], "extension_state"),
+    (["SELECT traps.weak(true)"], "extension_state"),
     (["DO LANGUAGE plother 'BEGIN END'"], "extension_state"),
     (["SELECT traps.define('session_replication_role', 'replica')"], "privileged_setting"),
 ]
