@@ -152,7 +152,7 @@ def unsent_commits(may_fail: bool) -> list[Case]:
     def case(request: Request, answer: str, effects: str, *before: Request) -> Case:
         outcomes = {answer: effects}
         if before == tuple(PREPARED):
-            outcomes[ROLLED_BACK] = "prepared"
+            outcomes[UNKNOWN] = "prepared"
         elif may_fail or before:
             outcomes["40001,[IE]"] = ""
         return Case(At.UNSENT, [request], outcomes, [*before])
@@ -168,6 +168,14 @@ def unsent_commits(may_fail: bool) -> list[Case]:
         case(PREPARE, "PREPARE TRANSACTION,I", "prepared", *OPEN),
         case(COMMIT_PREPARED, "COMMIT PREPARED,I", "1", *PREPARED),
         twice,
+        # The lock keeps the router from sending the command again.
+        Case(
+            At.UNSENT,
+            [COMMIT_PREPARED],
+            {UNKNOWN: "prepared", "COMMIT PREPARED,I": "1"},
+            ["SELECT pg_advisory_lock(4)", *PREPARED],
+            ends=True,
+        ),
     ]
 
 

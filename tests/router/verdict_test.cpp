@@ -157,7 +157,7 @@ struct Simulation {
     answers += settlement.answers;
     seen.insert(settlement.outcomes.begin(), settlement.outcomes.end());
     if (settlement.end) {
-      const auto [code, text] = failure_for(settlement.outcomes.back());
+      const auto [code, text] = failure_for(settlement.if_closed);
       answers += conversation.fail_open_requests(error_message("ERROR", code, text)).now;
     }
     return conversation.has_open_work();
@@ -294,6 +294,17 @@ TEST_CASE("verdict: after a lost statement, a session goes on only with that sta
     CHECK(Crash(lost).settlement.end);
   CHECK(!Crash(simple("BEGIN; INSERT; COMMIT")).goes_on_with(simple("ROLLBACK") + other));
   CHECK(Crash(simple("BEGIN; INSERT")).goes_on_with(simple("ROLLBACK") + other));
+}
+
+TEST_CASE("verdict: a two-phase command that has not run never gets 40001") {
+  for (const auto& requests : {simple("COMMIT PREPARED 'a'"),
+                               extended("rollback /**/ prepared 'a'") + message('S'),
+                               simple("SELECT") + simple("COMMIT PREPARED 'a'")})
+    for (const bool is_suspect : {false, true}) {
+      const Crash crash(requests, "", {is_suspect});
+      CHECK(crash.settlement.if_closed == Outcome::still_prepared);
+      CHECK((crash.settlement.answers.empty() && crash.conversation.has_open_work()));
+    }
 }
 
 TEST_CASE("verdict: a script goes on only if it has lost nothing") {

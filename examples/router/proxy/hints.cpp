@@ -73,6 +73,12 @@ bool commits_transaction(std::string_view requests, const SessionState& state) {
   });
 }
 
+bool finishes_prepared_transaction(std::string_view requests, const SessionState& state) {
+  return runs_any(requests, state, [](const SqlStatement& statement) {
+    return statement.has_at(0, {"commit", "rollback"}) && statement.has_at(1, {"prepared"});
+  });
+}
+
 bool only_controls_transaction(std::string_view requests, const SessionState& state) {
   return std::ranges::all_of(texts_in(requests, state), [](std::string_view sql) {
     const auto statements = statements_in(sql);

@@ -94,7 +94,7 @@ void Relay::settle_requests(const Evidence& evidence) {
   client_.stream->out += settlement.answers;
   for (const auto outcome : settlement.outcomes)
     ++hub_.counts.interrupted.at(counter_of(outcome, conversation_.status()));
-  if (!settlement.outcomes.empty()) absence_->outcome = settlement.outcomes.back();
+  absence_->outcome = settlement.if_closed;
   if (settlement.end) throw Obstacle(*settlement.end, backend_.state.obstacle_detail());
 
   if (!settlement.remainder.is_over()) remainder_ = std::move(settlement.remainder);

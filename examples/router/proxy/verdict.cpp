@@ -144,7 +144,9 @@ Outcome outcome_of(const Facts& facts) {
   // The commit of a later request can include this one.
   if (facts.has_later_marker) return Outcome::unknown;
   const bool is_harmless = !facts.is_suspect || facts.only_controls_transaction;
-  return facts.can_be_sent_again && is_harmless ? Outcome::repeated : Outcome::rolled_back;
+  if (facts.can_be_sent_again && is_harmless) return Outcome::repeated;
+  // After 40001, a transaction manager would give up a transaction that is still prepared.
+  return facts.finishes_prepared_transaction ? Outcome::still_prepared : Outcome::rolled_back;
 }
 
 Failure failure_for(Outcome outcome) {
@@ -159,6 +161,10 @@ Failure failure_for(Outcome outcome) {
     case Outcome::outside:
       return {"08007",
               "the request may have acted outside its transaction before its server failed"};
+    case Outcome::still_prepared:
+      return {"08007",
+              "the prepared transaction was not finished before its server failed; send the "
+              "command again"};
     default:
       return {"08007",
               "the request's server has failed, and it is unknown whether it has committed"};
@@ -199,7 +205,8 @@ Settlement settle(Conversation& conversation,
     end_if(!is_marked && !journal && !shown.result && conversation.status() == 'I',
            Reason::too_large);
     const bool has_later_marker = next + (is_marked ? 1 : 0) < count;
-    const auto outcome = result.outcomes.emplace_back(outcome_of({
+    const auto requests = conversation.open_requests();
+    Facts facts{
         .has_evidence = evidence.has_value(),
         .marker = marker.kind,
         .has_later_marker = has_later_marker,
@@ -208,7 +215,19 @@ Settlement settle(Conversation& conversation,
         .can_be_sent_again = !result.end && journal && !shown.result && !shown.parameters,
         .is_suspect = loss.is_suspect,
         .only_controls_transaction = journal && only_controls_transaction(*journal, state),
-    }));
+        .finishes_prepared_transaction =
+            requests && finishes_prepared_transaction(*requests, state),
+    };
+    auto outcome = outcome_of(facts);
+    // The error must not reach a later request, which may have committed nothing. A request that was
+    // not kept can be a two-phase command.
+    if (conversation.has_several_batches() &&
+        (outcome == Outcome::without_rows ||
+         (outcome == Outcome::rolled_back && !requests && conversation.status() == 'I')))
+      outcome = Outcome::unknown;
+    result.outcomes.push_back(outcome);
+    facts.can_be_sent_again = false;
+    result.if_closed = outcome == Outcome::repeated ? outcome_of(facts) : outcome;
 
     if (outcome == Outcome::repeated) break;
     if (outcome == Outcome::committed) {
@@ -222,9 +241,6 @@ Settlement settle(Conversation& conversation,
       continue;
     }
 
-    // The error must not reach a later request, which may have committed nothing.
-    if (outcome == Outcome::without_rows && conversation.has_several_batches())
-      result.outcomes.back() = Outcome::unknown;
     end_if(outcome != Outcome::rolled_back, Reason::server_lost);
     end_if(loss.of_script, Reason::lost_statement);
     if (!result.end) result.end = fail_requests(conversation, state, result);

@@ -35,9 +35,19 @@ struct Facts {
   bool can_be_sent_again = false;  // the session goes on, and the client has seen no result
   bool is_suspect = true;  // it may have crashed the server, or was cancelled, ended or repeated
   bool only_controls_transaction = false;
+  bool finishes_prepared_transaction = false;  // this request or a later one
 };
 
-enum class Outcome { repeated, rolled_back, committed, without_rows, partial, outside, unknown };
+enum class Outcome {
+  repeated,
+  rolled_back,
+  committed,
+  without_rows,
+  partial,
+  outside,
+  still_prepared,
+  unknown
+};
 Outcome outcome_of(const Facts& facts);
 
 // The error for an outcome.
@@ -56,8 +66,9 @@ struct Loss {
 };
 
 struct Settlement {
-  std::vector<Outcome> outcomes;  // the last one holds for all further open requests
-  std::string answers;            // for the client
+  std::vector<Outcome> outcomes;         // the last one holds for all further open requests
+  Outcome if_closed = Outcome::unknown;  // of the requests that are still open
+  std::string answers;                   // for the client
   Remainder remainder;
   std::string statements;             // Parse and Close messages that the next server needs
   std::optional<LostStatement> lost;  // the session goes on only with this statement
