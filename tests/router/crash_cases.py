@@ -122,6 +122,7 @@ def uncommitted_requests(may_fail: bool) -> list[Case]:
     pipeline = {f"{ADDED},I,{ADDED},I,{ADDED},I": "1 2 3"}
     transaction = {f"BEGIN,{ADDED},T,{ADDED},T,COMMIT,I": "1 2"}
     none_of_it = {"40001,E,(?:40001|25P02),E,40001,[IE]": ""}
+    after_rollback = {f"{FAILED},ROLLBACK,I,{ADDED},I": "3"}
     if may_fail:
         pipeline[f"{ADDED},I,{ROLLED_BACK},{ADDED},I"] = "1 3"
         pipeline[f"{ADDED},I,{ROLLED_BACK},{ROLLED_BACK}"] = "1"
@@ -141,6 +142,7 @@ def uncommitted_requests(may_fail: bool) -> list[Case]:
         Case(At.BLOCKED, [f"BEGIN; {add('pause(1)')}", add(2), "COMMIT"], transaction),
         Case(At.BLOCKED, [add("pause(2)")], {FAILED: ""}, OPEN),
         Case(At.BLOCKED, [add("pause(2)"), add(3), "COMMIT"], none_of_it, OPEN),
+        Case(At.BLOCKED, [add("pause(2)"), "ROLLBACK", add(3)], after_rollback, OPEN),
         Case(At.BLOCKED, [long_result], {ROLLED_BACK + "|T,(?:x+,){200}SELECT 200,I": ""}),
         Case(At.BLOCKED, [add("pause(1)")], {"(?:57014|40001),I": ""}, cancelled=True),
     ]

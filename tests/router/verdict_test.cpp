@@ -307,6 +307,21 @@ TEST_CASE("verdict: a two-phase command that has not run never gets 40001") {
     }
 }
 
+TEST_CASE("verdict: a ROLLBACK in a pipeline ends the lost transaction, or the session") {
+  const auto begun = message('C', "BEGIN\0"s) + message('Z', "T"), sync = message('S');
+  const auto rest = simple("ROLLBACK") + simple("SELECT");
+  const Crash later(simple("BEGIN") + extended("INSERT") + sync + rest, begun);
+  CHECK(later.settlement.answers.ends_with(message('Z', "E")));
+  CHECK(later.conversation.journal() == rest);
+  CHECK(Crash(simple("BEGIN") + rest, begun).conversation.journal() == rest);
+
+  for (const auto& requests :
+       {simple("ROLLBACK; SELECT"), extended("INSERT") + extended("ABORT") + sync})
+    CHECK(Crash(simple("BEGIN") + requests, begun).settlement.end);
+  CHECK(Crash(simple("INSERT") + simple("BEGIN") + rest).settlement.end);
+  CHECK(!Crash(simple("BEGIN") + simple("ROLLBACK WORK TO s; SELECT"), begun).settlement.end);
+}
+
 TEST_CASE("verdict: a script goes on only if it has lost nothing") {
   const Loss harmless{.is_suspect = false, .of_script = true};
   CHECK(!Crash(simple("INSERT"), "", harmless).settlement.end);

@@ -157,6 +157,7 @@ void Conversation::note_shown(const Piece& piece) {
   if (piece.type != 'C') return;
   const auto tag = piece.body.substr(0, piece.body.find('\0'));
   shown_.begin |= tag == "BEGIN" || tag == "START TRANSACTION";
+  shown_.rollback |= tag == "ROLLBACK";
   shown_.commit |= tag == "COMMIT" || tag == "DISCARD ALL";
 }
 
@@ -217,6 +218,14 @@ Conversation::Failures Conversation::fail_open_requests(const std::string& error
   }
   *this = Conversation(std::move(reported));
   status_ = status;
+  return answers;
+}
+
+std::string Conversation::fail_first_batch(const std::string& error) {
+  const auto ready = message('Z', "E");
+  auto answers = (shown_.error ? "" : error) + ready;
+  while (!gets_ready_for_query(awaited())) pop_request();
+  from_server(*Framer().peek(ready));
   return answers;
 }
 

@@ -61,7 +61,7 @@ class Conversation {
   // What the client has got since the last ReadyForQuery.
   struct Shown {
     bool result = false;  // more than the whole answer to a Parse, a Describe or a Close
-    bool error = false, begin = false, commit = false, copy = false;
+    bool error = false, begin = false, commit = false, rollback = false, copy = false;
     bool parameters = false;  // the first half of the answer to a Describe
   };
   const Shown& shown() const { return shown_; }
@@ -81,6 +81,8 @@ class Conversation {
     Remainder remainder;
   };
   Failures fail_open_requests(const std::string& error, bool begin_transaction = false);
+  // The same for the oldest of several batches, whose transaction fails. The others stay open.
+  std::string fail_first_batch(const std::string& error);
 
   Parameters reported;  // by ParameterStatus
 

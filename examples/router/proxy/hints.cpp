@@ -73,6 +73,13 @@ bool commits_transaction(std::string_view requests, const SessionState& state) {
   });
 }
 
+bool rolls_back_transaction(std::string_view requests, const SessionState& state) {
+  return runs_any(requests, state, [](const SqlStatement& statement) {
+    return statement.has_at(0, {"rollback", "abort"}) && !statement.has_at(1, {"to"}) &&
+           !statement.has_at(2, {"to"});
+  });
+}
+
 bool finishes_prepared_transaction(std::string_view requests, const SessionState& state) {
   return runs_any(requests, state, [](const SqlStatement& statement) {
     return statement.has_at(0, {"commit", "rollback"}) && statement.has_at(1, {"prepared"});

@@ -13,6 +13,7 @@ bool follows_insert(const Piece& piece, const SessionState& state);
 // These take whole messages, and look at the first words of each statement that the messages run.
 bool begins_transaction(std::string_view requests, const SessionState& state);
 bool commits_transaction(std::string_view requests, const SessionState& state);
+bool rolls_back_transaction(std::string_view requests, const SessionState& state);
 // COMMIT PREPARED or ROLLBACK PREPARED.
 bool finishes_prepared_transaction(std::string_view requests, const SessionState& state);
 bool only_controls_transaction(std::string_view requests, const SessionState& state);

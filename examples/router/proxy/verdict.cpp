@@ -82,7 +82,7 @@ std::string_view first_batch_of(std::string_view requests) {
   return ends ? requests.substr(0, size) : requests;
 }
 
-// Answers the open requests with 40001. Returns a reason instead if the session can't go on then.
+// Answers open requests with 40001. Returns a reason instead if the session can't go on then.
 std::optional<Reason> fail_requests(Conversation& conversation,
                                     const SessionState& state,
                                     Settlement& settlement) {
@@ -98,7 +98,20 @@ std::optional<Reason> fail_requests(Conversation& conversation,
   }
 
   const auto [code, text] = failure_for(Outcome::rolled_back);
-  auto failures = conversation.fail_open_requests(error_message("ERROR", code, text), begins);
+  const auto error = error_message("ERROR", code, text);
+  const auto& shown = conversation.shown();
+  if (conversation.status() != 'I' || begins) {
+    // The client would take the failed transaction for ended.
+    if (shown.rollback || rolls_back_transaction(batch, state)) return Reason::lost_statement;
+    // The next server fails the later batches in the lost transaction, until one of them ends it.
+    if (conversation.has_several_batches()) {
+      if (!conversation.journal() || shown.copy) return Reason::lost_statement;
+      settlement.answers += conversation.fail_first_batch(error);
+      return std::nullopt;
+    }
+  }
+
+  auto failures = conversation.fail_open_requests(error, begins);
   settlement.answers += failures.now;
   settlement.remainder = std::move(failures.remainder);
   return std::nullopt;
@@ -206,6 +219,8 @@ Settlement settle(Conversation& conversation,
            Reason::too_large);
     const bool has_later_marker = next + (is_marked ? 1 : 0) < count;
     const auto requests = conversation.open_requests();
+    // A later batch begins only after the answer to the first one.
+    const bool is_in_transaction = conversation.status() != 'I';
     Facts facts{
         .has_evidence = evidence.has_value(),
         .marker = marker.kind,
@@ -214,7 +229,9 @@ Settlement settle(Conversation& conversation,
         .ends_with_commit = completion && completion->ends,
         .can_be_sent_again = !result.end && journal && !shown.result && !shown.parameters,
         .is_suspect = loss.is_suspect,
-        .only_controls_transaction = journal && only_controls_transaction(*journal, state),
+        .only_controls_transaction =
+            journal && only_controls_transaction(
+                           is_in_transaction ? first_batch_of(*journal) : *journal, state),
         .finishes_prepared_transaction =
             requests && finishes_prepared_transaction(*requests, state),
     };
