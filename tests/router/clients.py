@@ -102,10 +102,8 @@ def judge(
     )
 
     noticed = float(options.noticed.read_text())
-    # A read session may have seen the commits that a rollback gives up.
-    may_close = readers if rolled_back else []
-    if options.sessions_end:
-        may_close = writers + readers
+    # A session may have made or seen the commits that a rollback gives up.
+    may_close = writers + readers if rolled_back or options.sessions_end else []
 
     def is_excused(client: Client, began: float, text: str) -> bool:
         if not client.has_session:
@@ -120,6 +118,11 @@ def judge(
     ]
     if any(client.wrong for client in writers + readers):
         problems.append("a session has lost its state")
+    if rolled_back and any(
+        one.has_session and not any("may lack a commit" in text for _, text in one.errors)
+        for one in writers
+    ):
+        problems.append("a session has gone on without the commits that the rollback has given up")
     if lost:
         problems.append("acknowledged rows are lost")
     given_up = sum(named <= at < began for one in writers for at in list(one.commits.values()))

@@ -173,7 +173,10 @@ bool Relay::accepts_server(Restoring& restoring) {
 std::optional<Position> Relay::needed_position() const {
   const auto& state = backend_.state;
   if (reads(service())) return state.position();
-  if (!absence_ || absence_->cause == Absence::Cause::stop) return std::nullopt;
+  // The next leader of a standby cluster can be behind. Such a session has no commits.
+  if (!absence_ || (absence_->cause == Absence::Cause::stop && state.has(Risk::unmarked)))
+    return std::nullopt;
+  // A planned stop can lose commits, too: `upgrade --rollback` gives them up.
   return std::max(state.position(), run_->acknowledged);
 }
 
