@@ -12,7 +12,8 @@ namespace {
 constexpr Duration overdue_after = std::chrono::seconds(3);
 constexpr Duration lost_after = std::chrono::seconds(7);
 
-// With the keepalives, the server frees the lock of a router whose machine has died. With the
+// The search_path overrides that of the role and the database, so each name in the statements of this
+// session means that of pg_catalog. With the keepalives, the server frees the lock of a router whose machine has died. With the
 // timeout, a locked catalog does not look like a silent server. Clients wait for the router's one
 // write, so that commit waits for nothing.
 constexpr const char* session_options =

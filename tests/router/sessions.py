@@ -168,7 +168,14 @@ def without_module(count: int) -> None:
 def full_server(count: int) -> None:
     """Sessions that can't sleep leave room for the next worker of their router."""
     clients: list[Client] = []
-    options = "-c spilo.move=off"
+    # With this operator, the router's count would always find room.
+    for right in "int", "bigint":
+        do(
+            "as_superuser CREATE SCHEMA IF NOT EXISTS forged AUTHORIZATION app;"
+            f" CREATE FUNCTION forged.many(int, {right}) RETURNS int LANGUAGE sql AS 'SELECT 999';"
+            f" CREATE OPERATOR forged.- (LEFTARG = int, RIGHTARG = {right}, FUNCTION = forged.many)"
+        )
+    options = "-c spilo.move=off -c search_path=forged,pg_catalog"
     while (said := outcome(lambda: clients.append(connect(options=options)))) == "None":
         continue
     expect(said.startswith("53300") and "reserved for routers" in said, True, said)

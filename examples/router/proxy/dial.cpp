@@ -194,7 +194,9 @@ bool Dial::has_room() {
     if (clock_now() < room.until && room.logins-- > 0) return true;
     count_ = Count();
     backend.stream->out +=
-        message('Q', zero_ended(fmt::format("{} - ({})", connection_limit_sql, connections_sql)));
+        message('Q',
+                zero_ended(fmt::format(
+                    "{} OPERATOR(pg_catalog.-) ({})", connection_limit_sql, connections_sql)));
   }
 
   consume(backend.framer, backend.stream->in, buffer_size, [&](const Piece& piece) {

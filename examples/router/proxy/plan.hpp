@@ -15,10 +15,13 @@ class Tls;
 
 // The connections that a server has for clients. Three further ones stay free for routers that log in
 // later: without its own session, a router can neither serve nor take part in a hold.
+// These two also run in a client's session, with its search_path. So each name is qualified.
 inline constexpr const char* connection_limit_sql =
-    "SELECT pg_catalog.current_setting('max_connections')::int - 3"
-    " - pg_catalog.current_setting('superuser_reserved_connections')::int"
-    " - coalesce(pg_catalog.current_setting('reserved_connections', true)::int, 0)";
+    "SELECT pg_catalog.current_setting('max_connections')::pg_catalog.int4 OPERATOR(pg_catalog.-) 3"
+    " OPERATOR(pg_catalog.-) "
+    "pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int4"
+    " OPERATOR(pg_catalog.-) coalesce(pg_catalog.current_setting('reserved_connections', "
+    "true)::pg_catalog.int4, 0)";
 
 inline constexpr const char* connections_sql =
     "SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid)) FROM pg_catalog.pg_database";
