@@ -129,6 +129,8 @@ def uncommitted_requests(may_fail: bool) -> list[Case]:
         transaction |= none_of_it | {f"{ROLLED_BACK},{ROLLED_BACK},{ROLLED_BACK}": ""}
     long_result = "SELECT repeat('x', 999 + CASE n WHEN 200 THEN pause(1) ELSE 1 END)"
     long_result += " FROM generate_series(1, 200) n"
+    wide_rows = "SELECT repeat('x', CASE n WHEN 2 THEN pause(1) ELSE 1100000 END)"
+    wide_rows += " FROM generate_series(1, 2) n"
     return [
         repeated(At.OUTAGE, add(1), f"{ADDED},I"),
         repeated(At.BLOCKED, add("pause(1)"), f"{ADDED},I"),
@@ -144,6 +146,8 @@ def uncommitted_requests(may_fail: bool) -> list[Case]:
         Case(At.BLOCKED, [add("pause(2)"), add(3), "COMMIT"], none_of_it, OPEN),
         Case(At.BLOCKED, [add("pause(2)"), "ROLLBACK", add(3)], after_rollback, OPEN),
         Case(At.BLOCKED, [long_result], {ROLLED_BACK + "|T,(?:x+,){200}SELECT 200,I": ""}),
+        # The end of the first row is still in the server's buffer.
+        Case(At.BLOCKED, [wide_rows], {ROLLED_BACK + "|T,x+,x+,SELECT 2,I": ""}),
         Case(At.BLOCKED, [add("pause(1)")], {"(?:57014|40001),I": ""}, cancelled=True),
     ]
 

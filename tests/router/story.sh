@@ -31,9 +31,9 @@ source "$here/sessions.sh"
 trap finish EXIT
 trap 'exit 130' INT TERM
 for step in "$@"; do declare -F "step_${step%=*}" >/dev/null || die "there is no step ${step%=*}"; done
-# The cases of crashes.py take nearly 100 connections, and know their backends, so none may sleep.
+# The cases of crashes.py take about 100 connections, and know their backends, so none may sleep.
 MAX_CONNECTIONS=100
-[[ " $* " != *' strict_mode '* ]] || MAX_CONNECTIONS=120
+[[ " $* " != *' strict_mode '* ]] || MAX_CONNECTIONS=125
 set_up
 for step in "$@"; do
   COUNT=1

@@ -22,7 +22,7 @@ void Relay::check_server() {
   std::optional<Piece> last;
   std::size_t withheld = 0;
   for (auto framer = backend_.framer;
-       (last = framer.peek(std::string_view(stream.in).substr(withheld))) &&
+       (last = framer.peek(std::string_view(stream.in).substr(withheld), whole_answer)) &&
        !ends_connection(*last);
        withheld += last->raw.size())
     framer.take(*last);

@@ -183,7 +183,7 @@ void Relay::read_answers() {
       take_answer(piece);
       return true;
     };
-    consume(backend_.framer, stream.in, buffer_size, take, rows_of_server);
+    consume(backend_.framer, stream.in, whole_answer, take, rows_of_server);
   }
   check_server();
 }

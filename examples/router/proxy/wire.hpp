@@ -11,6 +11,8 @@ namespace router::proxy {
 
 // A longer message is relayed in pieces, of which the first has at least this size.
 inline constexpr std::size_t buffer_size = 16 << 10;
+// The same for an answer. Inside a message, the client can get no error about a lost server.
+inline constexpr std::size_t whole_answer = 2 << 20;
 inline constexpr std::size_t longest_message = 1 << 30;  // as in PostgreSQL
 inline constexpr std::size_t longest_startup = 10'000;   // as in PostgreSQL
 inline constexpr std::size_t longest_name = 63;          // PostgreSQL cuts a longer one
