@@ -109,6 +109,37 @@ TEST_CASE_FIXTURE(Talk, "proxy: a COPY that fails early has one answer") {
   CHECK(safe());
 }
 
+TEST_CASE_FIXTURE(Talk, "proxy: a Sync alone ends a COPY that has failed") {
+  const auto copy = bind_of("s") + execute + sync;
+  client(copy + message('d', "x"));
+  server("2GE");
+  CHECK(!safe());
+  client(sync);
+  server("I");
+  CHECK(safe());
+
+  client(query + sync + message('d', "x"));
+  server("GEI");
+  CHECK(safe());
+
+  // The client has ended the COPY before it has seen its begin.
+  client(copy + message('c') + sync);
+  server("2GEI");
+  CHECK(safe());
+
+  // A statement trigger fails before the server reads the first Sync.
+  client(copy);
+  server("2GEI");
+  CHECK(safe());
+  client(copy);
+  server("2GE");
+  client(sync + query);
+  server("II");
+  CHECK(!safe());
+  server("CI");
+  CHECK(safe());
+}
+
 TEST_CASE_FIXTURE(Talk, "proxy: each open request fails once, and so does its transaction") {
   const auto failed = message('Z', "E");
   client(query + execute + sync + query + execute + sync + execute);

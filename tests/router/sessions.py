@@ -59,6 +59,11 @@ def table(count: int) -> None:
         moved.append((flushed := connect(), execute("s"), "3"))
         flushed.send(parse("s", "SELECT 3") + message("D", b"Ss\0") + FLUSH)
         flushed.results(until="T")
+        # After the error of a COPY, the protocol asks only for a Sync.
+        moved.append((copier := connect(), "SELECT 4", "4"))
+        copier.send(parse("", "COPY games FROM STDIN") + execute("") + SYNC + message("d", b"x\n"))
+        copier.results(until="E")
+        copier.ask(b"")
 
         before = {reason: int(do(f"count_closed {reason}")) for _, reason in closed}
         do(event)

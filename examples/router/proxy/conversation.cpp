@@ -116,6 +116,7 @@ void Conversation::begin_request(const Piece& piece) {
         if (awaited_.back().flushes) --flushes_;
         awaited_.pop_back();
       }
+      if (!awaited_.empty()) --awaited_.back().open_copies;
       return;
     case 'H':
       if (!awaited_.empty() && !std::exchange(awaited_.back().flushes, true)) ++flushes_;
@@ -162,8 +163,17 @@ void Conversation::note_shown(const Piece& piece) {
 }
 
 void Conversation::count_answer(char type) {
-  if (awaited_.empty()) return;
+  // A COPY that fails before its first read has not ignored the Sync, which then gets an answer.
+  if (awaited_.empty()) {
+    if (type == 'Z' && std::exchange(skipping_, false)) open_batch_ = false;
+    return;
+  }
   const char request = awaited_.front().type;
+  if (type == 'Z' && request == 'Q' && !awaited_.front().has_answer) return;
+
+  awaited_.front().has_answer = true;
+  if (type == 'G') ++awaited_.front().open_copies;
+  if (type == 'E' && awaited_.front().open_copies > 0) forget_ignored_syncs();
   if (gets_ready_for_query(request)) {
     if (type == 'Z') pop_request();
   } else if (type == 'E') {
@@ -171,6 +181,17 @@ void Conversation::count_answer(char type) {
   } else if (last_answers_to(request).contains(type)) {
     pop_request();
   }
+}
+
+// An error has ended a COPY FROM, so the client need not send CopyDone or CopyFail.
+void Conversation::forget_ignored_syncs() {
+  while (awaited_.size() > 1 && awaited_[1].type == 'S') {
+    awaited_.front().size += awaited_[1].size;
+    --batch_ends_;
+    if (awaited_[1].flushes) --flushes_;
+    awaited_.erase(awaited_.begin() + 1);
+  }
+  if (awaited_.size() == 1) syncs_since_execute_ = 0;
 }
 
 // After an error in the extended protocol, the server also skips each Query and FunctionCall.
@@ -225,6 +246,7 @@ std::string Conversation::fail_first_batch(const std::string& error) {
   const auto ready = message('Z', "E");
   auto answers = (shown_.error ? "" : error) + ready;
   while (!gets_ready_for_query(awaited())) pop_request();
+  awaited_.front().has_answer = true;
   from_server(*Framer().peek(ready));
   return answers;
 }

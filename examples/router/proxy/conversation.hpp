@@ -92,12 +92,16 @@ class Conversation {
     std::string statement;  // of a Parse
     std::size_t size = 0;   // in the journal
     bool flushes = false;   // a Flush follows it
+    int open_copies =
+        0;  // each COPY FROM that the server has begun, less those that the client has ended
+    bool has_answer = false;
   };
 
   void begin_request(const Piece& piece);
   void keep(const Piece& piece);
   void note_shown(const Piece& piece);
   void count_answer(char type);
+  void forget_ignored_syncs();
   void pop_request();
   void skip_to_sync();
 
