@@ -3,7 +3,7 @@ add_library(spilo_router_core STATIC access.cpp credentials.cpp pooler/pgbouncer
   settings.cpp system.cpp)
 target_include_directories(spilo_router_core PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ..)
 target_link_libraries(spilo_router_core PUBLIC fmt::fmt PRIVATE spilo::config spilo::net yaml-cpp OpenSSL::Crypto spilo_warnings spilo_sanitizers)
-add_library(spilo_router_protocol STATIC proxy/conversation.cpp proxy/hints.cpp proxy/login.cpp proxy/lost_statement.cpp
+add_library(spilo_router_protocol STATIC proxy/admission.cpp proxy/conversation.cpp proxy/hints.cpp proxy/login.cpp proxy/lost_statement.cpp
   proxy/plan.cpp proxy/secrets.cpp proxy/sql.cpp proxy/state.cpp proxy/verdict.cpp proxy/wire.cpp)
 target_link_libraries(spilo_router_protocol PUBLIC spilo_router_core PRIVATE spilo::core OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_library(spilo_router_proxy STATIC proxy/arrival.cpp proxy/cancel.cpp proxy/dial.cpp proxy/farewell.cpp proxy/move.cpp proxy/proxy.cpp

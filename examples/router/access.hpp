@@ -15,7 +15,7 @@ enum class Method { reject, scram, md5, password };
 
 struct Peer {
   std::string address;  // 4 or 16 bytes; none for a Unix socket
-  bool tls = false;
+  bool tls = false, has_certificate = false;
 
   // True if no other machine can read what the client sends.
   bool is_private() const;

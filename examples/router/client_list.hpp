@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <set>
+#include <string>
 #include <utility>
 
 #include "routing.hpp"
@@ -13,6 +14,13 @@ namespace router {
 // The keys of advisory locks, as libspilo/src/pg/routers/README.md describes them.
 using ClientLocks = std::set<std::pair<std::int32_t, std::int32_t>>;
 ClientLocks locks_of_clients(const Endpoint& server);
+
+struct Sleeper {
+  std::string address, role, database;  // the address is as in Peer
+  auto operator<=>(const Sleeper&) const = default;
+};
+// The statement that takes the locks for the sleeping sessions. Empty if none sleeps.
+std::string statement_for_sleepers();
 
 // An entry of the list, for as long as this object exists.
 class ListedClient {
@@ -24,6 +32,7 @@ class ListedClient {
 
   // `process` on `server` serves the client at the other end of `socket`.
   void set(const Endpoint& server, int process, int socket);
+  void set_sleeping(Sleeper sleeper);
   void clear();
 };
 

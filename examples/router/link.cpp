@@ -248,7 +248,7 @@ class Link::Observer {
     report_.others_restore = false;
     unsurveyed_ = busy_ = false;
     stamp_.clear();
-    unlisted_ = false;
+    unlisted_ = has_named_ = false;
     listed_.clear();
     if (try_lock(Lock::serving, session)) observe(session);
     if (!orders_.closed) hold(session);
@@ -352,17 +352,20 @@ class Link::Observer {
   bool list_clients(Session& session, bool asked) {
     if (!asked) {
       if (unlisted_ || !try_lock(Lock::unlisted, session)) return false;
-      if (!listed_.empty()) release_locks(fmt::format("classid < {}", 8 << 24), session);
+      if (std::exchange(has_named_, false))
+        release_locks(fmt::format("classid < {}", 8 << 24), session);
       listed_.clear();
       return unlisted_ = true;
     }
 
-    std::string statements;
+    // A sleeping session has no server, so the leader lists it. Its count is taken once.
+    auto statements = unlisted_ && orders_.member.leads() ? statement_for_sleepers() : "";
     for (const auto& keys : locks_of_clients(orders_.member.endpoint))
       if (listed_.insert(keys).second)
         statements +=
             fmt::format("SELECT pg_try_advisory_lock_shared({}, '{}');", keys.first, keys.second);
     if (statements.empty() && !unlisted_) return false;
+    has_named_ |= !statements.empty();
     try {
       if (!statements.empty()) session.query(statements);
     } catch (const std::runtime_error&) {
@@ -572,7 +575,8 @@ class Link::Observer {
   bool busy_ = false;        // the session has that lock
   std::string stamp_;        // the second key of the session's lock WORKING; empty: it has none
   Time next_stamp_{};
-  bool unlisted_ = false;  // the session has that lock
+  bool unlisted_ = false;   // the session has that lock
+  bool has_named_ = false;  // the session may have locks of ADDRESS
   ClientLocks listed_;
   Complaint about_server_, about_logins_;
 };

@@ -57,6 +57,7 @@ void ProxyPilot::follow(const Routes& routes,
   plan_.logins_are_refused = !settings_.account.has_store;
   if (plan_.logins && plan_.tls && plan_.door == Door::unopened) plan_.door = Door::open;
   plan_.access = settings_.rules;
+  plan_.needs_certificate = !settings_.cafile.empty();
   plan_.max_clients = settings_.max_clients;
   plan_.pool_size = settings_.session_pool_size;
   proxy_.follow(plan_);

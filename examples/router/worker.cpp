@@ -320,6 +320,11 @@ class Worker {
     status_.close();
     members_.leave_file();
     make_way();
+    try {
+      reload_();  // its sessions must pass the rules that the next worker has read
+    } catch (const std::runtime_error& error) {
+      log_line("WARNING", fmt::format("{}; the earlier worker keeps its settings", error.what()));
+    }
     log_line("LOG",
              "a new worker takes over; the earlier one keeps its sessions for up to an hour");
   }

@@ -10,7 +10,7 @@ from typing import Callable
 from crash_cases import ADDED, CLOSED, OPEN, OWNER, ROLLED_BACK, UNKNOWN, At, Case
 from crash_cases import add, all_cases, block
 from protocol_client import FLUSH, Client, Closed, execute, field, parse, query, row
-from session_states import Request, expect
+from session_states import Request, expect, outcome
 from sessions import connect, do, prepared, soon
 
 STATE = "SELECT current_setting('app.owner'), current_setting('app.tenant'), $1::int"
@@ -243,10 +243,13 @@ def crashed_worker() -> None:
 
 
 def sleeping_sessions() -> None:
-    """More sessions than max_connections keep their state, also through a crash."""
+    """More sessions than max_connections keep their state, also through a crash, unless banned."""
     do("create_crash_objects")
     listener, locker = prepared(["LISTEN news"]), prepared(["SELECT pg_advisory_lock(3)"], 2)
     opened = prepared([*OPEN])
+    for name in "by_rule", "by_privilege":
+        do(f"create_role {name}")
+    guests = {name: connect(user=name, password="x") for name in ("by_rule", "by_privilege")}
     case = Case(At.LATER, [add(1)], {f"{ADDED},I": "1"})
     sessions = [Session(case, number) for number in range(130)]
     for session in sessions[:40]:
@@ -256,6 +259,11 @@ def sleeping_sessions() -> None:
     expect(opened.ask("SELECT count(*) FROM marks; ROLLBACK"), "1")
     for client in listener, locker, opened:
         client.close()
+    for guest in guests:
+        expect(do(f"count_sleeping {guest}"), "1", guest)
+        do(f"ban {guest}")
+        soon(lambda: do(f"count_sleeping {guest}"), 0)
+        expect(outcome(lambda: guests[guest].ask("SELECT 1"))[:5], "57P01", guest)
 
     do("strike_leader kill_node")
     do("revive_leader")

@@ -36,6 +36,16 @@ count_interrupted() { # count_interrupted OUTCOME: on both routers
   for name in 1 2; do ask "$name" /metrics && echo "$HTTP_BODY"; done |
     grep "$metric" | awk '{ sum += $2 } END { print sum + 0 }'
 }
+count_sleeping() { # count_sleeping ROLE
+  as_user "$BIN/spiloctl" -c "$WORK/n1.yml" sessions -f tsv |
+    grep -cP "\t0\t$1\tpostgres\t\t127.0.0.1\t.*\tsleeping" || :
+}
+ban() {
+  case $1 in
+    by_rule) reload_router 's/^  access:/&\n  - host all by_rule all reject/' ;;
+    by_privilege) as_superuser ALTER ROLE by_privilege REPLICATION ;;
+  esac
+}
 reads_from_replicas() { both avoids "$LEADER"; }
 await_restart() {
   soon sql "$LEADER" 'SELECT 1'

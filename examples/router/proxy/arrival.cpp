@@ -1,5 +1,6 @@
 #include "proxy/arrival.hpp"
 
+#include "proxy/admission.hpp"
 #include "proxy/cancel.hpp"
 #include "proxy/relay.hpp"
 
@@ -17,8 +18,8 @@ constexpr std::size_t most_proven = 10'000;
 Arrival::Arrival(Hub& hub, Service service, FileDescriptor socket, std::string address)
     : hub_(hub),
       client_{service, {}, std::make_unique<Stream>(hub.poller, std::move(socket), *this)},
-      peer_{std::move(address)},
       deadline_(clock_now() + to_authenticate) {
+  client_.peer.address = std::move(address);
   client_.stream->peeks = true;
 }
 
@@ -82,7 +83,7 @@ void Arrival::answer_encryption(bool tls) {
   auto& stream = *client_.stream;
   if (stream.tls() != nullptr || std::exchange(tls ? asked_tls_ : asked_gss_, true))
     violation("unexpected request for encryption");
-  const bool agreed = tls && !peer_.address.empty() && hub_.plan.tls->offered_to_clients();
+  const bool agreed = tls && !client_.peer.address.empty() && hub_.plan.tls->offered_to_clients();
   // A third party could have put these bytes there.
   if (agreed && !stream.in.empty()) violation("received unencrypted data after SSL request");
 
@@ -95,18 +96,10 @@ void Arrival::answer_encryption(bool tls) {
 void Arrival::begin_login() {
   const auto& plan = hub_.plan;
   const auto& identity = client_.identity;
-  peer_.tls = client_.stream->tls() != nullptr;
-  if (plan.tls->required_of_clients() && !peer_.tls && !peer_.address.empty())
-    throw Refusal("28000", "the router requires TLS with a client certificate");
-  const auto method = plan.access->method_for(peer_, identity.database, identity.user);
-  if (method == Method::reject)
-    throw Refusal("28000",
-                  fmt::format("router.access does not admit user \"{}\" to database \"{}\", {}",
-                              identity.user,
-                              identity.database,
-                              peer_.tls ? "SSL encryption" : "no encryption"));
-  if (method == Method::password && !peer_.is_private())
-    throw Refusal("28000", "the method password requires TLS, loopback or a Unix socket");
+  client_.peer.tls = client_.stream->tls() != nullptr;
+  client_.peer.has_certificate =
+      client_.peer.tls && SSL_get0_peer_certificate(client_.stream->tls()) != nullptr;
+  const auto method = required_method(plan, client_.peer, identity);
   if (!plan.logins || awaits_role()) return;
 
   login_.emplace(client_.identity, method, plan.secret_of(identity.user));
@@ -120,7 +113,8 @@ bool Arrival::awaits_role() {
   const auto& role = client_.identity.user;
   // Without a primary, the list can't be read.
   if (plan.logins_are_refused || plan.routes.write.phase != Phase::serving) return false;
-  if (plan.logins->contains(role) && hub_.proven.contains({peer_.address, role})) return false;
+  if (plan.logins->contains(role) && hub_.proven.contains({client_.peer.address, role}))
+    return false;
   if (role_question_ == 0) {
     role_question_ = ++hub_.role_question;
     role_deadline_ = clock_now() + to_read_roles;
@@ -167,7 +161,7 @@ void Arrival::connect() {
 
 void Arrival::become_session() {
   if (hub_.proven.size() >= most_proven) hub_.proven.clear();
-  hub_.proven.emplace(peer_.address, client_.identity.user);
+  hub_.proven.emplace(client_.peer.address, client_.identity.user);
 
   // The key outlives the first backend, so its secret is the router's own.
   std::string key;
@@ -194,7 +188,8 @@ void Arrival::refuse(const Refusal& refusal) {
   if (!client_.stream) return;
 
   if (startup_)
-    log_line("LOG", fmt::format("refused a login from {}: {}", peer_.describe(), refusal.what()));
+    log_line("LOG",
+             fmt::format("refused a login from {}: {}", client_.peer.describe(), refusal.what()));
   client_.stream->out += refusal.original.empty()
                              ? error_message("FATAL", refusal.code, refusal.what())
                              : refusal.original;

@@ -12,6 +12,7 @@ struct Client {
   std::unique_ptr<Stream> stream;
   Framer framer;
   std::vector<Seat> seats;
+  Peer peer;
 };
 
 class Arrival final : public Task {
@@ -35,7 +36,6 @@ class Arrival final : public Task {
 
   Hub& hub_;
   Client client_;
-  Peer peer_;
   Time deadline_, role_deadline_{};
   long role_question_ = 0;
   bool direct_tls_ = false, asked_tls_ = false, asked_gss_ = false;

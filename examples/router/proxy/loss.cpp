@@ -52,7 +52,7 @@ void Relay::check_server() {
 bool Relay::leaves_stopping_server(bool is_shutdown) {
   const auto* parked = std::get_if<Parked>(&stage_);
   if (const auto reason = obstacle(); reason && (parked != nullptr || stays()))
-    throw Obstacle(*reason, backend_.state.obstacle_detail());
+    throw Obstacle(*reason, ban_.value_or(backend_.state.obstacle_detail()));
   if (is<Relaying>() || is<Restored>() || conversation_.unanswered()) {
     if (is_shutdown) return false;
     throw Obstacle(Reason::busy);
@@ -108,7 +108,7 @@ void Relay::settle_requests(const Evidence& evidence) {
 bool Relay::can_sleep() const {
   return relays_freely() && conversation_.at_safe_point() && client_.stream->in.empty() &&
          backend_.stream->in.empty() && remainder_.is_over() && cancels.taken() == 0 &&
-         clock_now() >= last_answer_ + silence_before_sleep && !backend_.state.obstacle() &&
+         clock_now() >= last_answer_ + silence_before_sleep && !obstacle() &&
          !backend_.state.goes_first();
 }
 
@@ -117,6 +117,7 @@ void Relay::fall_asleep() {
   backend_.stream->out += message('X');
   say_farewell(hub_, std::move(backend_.stream));
   leave_server(Absence::Cause::sleep);
+  listed_.set_sleeping({client_.peer.address, client_.identity.user, client_.identity.database});
 }
 
 }  // namespace router::proxy

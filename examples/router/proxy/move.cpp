@@ -36,6 +36,7 @@ Relay::Restoring::Restoring(Seat seat, Relay& relay)
 std::optional<Reason> Relay::obstacle() const {
   const auto& state = backend_.state;
   if (const auto reason = state.obstacle()) return reason;
+  if (ban_) return Reason::login;
   // Only on the primary do the routers keep other clients from overtaking.
   if (reads(service()) && state.goes_first())
     return state.has_locks() ? Reason::advisory_lock : Reason::notifications;
@@ -112,6 +113,7 @@ void Relay::restore(Restoring& restoring) {
   }
 
   try {
+    if (ban_) throw Obstacle(Reason::login, *ban_);
     if (is_restored(restoring)) adopt_new_server(restoring);
   } catch (const Obstacle& obstacle) {
     if (!backend_.stream) throw;

@@ -95,6 +95,7 @@ struct Plan {
   long role_question = 0;           // `logins` was read after this Progress::role_question
   bool logins_are_refused = false;  // the router knows no secrets, and admits all other roles
   std::shared_ptr<const AccessRules> access;
+  bool needs_certificate = false;  // of each client on TCP
   std::shared_ptr<const Tls> tls;
   int max_clients = 0, pool_size = 0;
 

@@ -88,6 +88,8 @@ class Proxy::Loop {
     const auto before = std::exchange(hub_.plan, shared.plan);
     lock.unlock();
 
+    if (hub_.plan.access != before.access || hub_.plan.logins != before.logins)
+      for (const auto& [key, relay] : hub_.relays) relay->check_admission();
     if (hub_.plan.routes != before.routes || !hub_.plan.is_calm())
       while (!hub_.scheduler.resting().empty()) hub_.scheduler.resting().front()->stir();
     for (auto* relay : hub_.scheduler.restless())

@@ -54,7 +54,7 @@ inline constexpr std::array<ReasonText, 24> reason_texts = {{
     {"no_module", "a server lacks the module of libspilo; run spiloctl doctor"},
     {"busy", "the server stopped before the session was idle"},
     {"overtaken", "other clients went on before the session had its locks or LISTEN again"},
-    {"login", "the login to the new server has failed"},
+    {"login", "the session can't log in again"},
     {"unlogged_table", "the session has used an unlogged table"},
     {"privileged_setting", "the session has a setting that its role may not make"},
     {"restore", "the session's state could not be restored"},

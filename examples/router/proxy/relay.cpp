@@ -1,5 +1,6 @@
 #include "proxy/relay.hpp"
 
+#include "proxy/admission.hpp"
 #include "proxy/hints.hpp"
 
 namespace router::proxy {
@@ -21,6 +22,12 @@ Relay::Relay(Hub& hub, std::string key, Client client, Backend backend, Paramete
   client_.stream->owner = backend_.stream->owner = this;
   client_.stream->reset_if_killed();
   join_server();
+  check_admission();
+}
+
+void Relay::check_admission() {
+  ban_ = why_client_is_refused(hub_.plan, client_.peer, client_.identity);
+  if (ban_ && !backend_.stream) close(Reason::login, *ban_);
 }
 
 // The loop must look at a session in its new stage, and only a parked one waits for a turn.
@@ -282,6 +289,7 @@ void Relay::end(std::string_view code, const std::string& text, std::optional<Fa
   }
   enter(Relaying());
   client_.seats.clear();
+  listed_.clear();
   hub_.review_by(clock_now() + Duration(10));
 }
 

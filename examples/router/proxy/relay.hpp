@@ -30,6 +30,9 @@ class Relay final : public Task {
   // Tells the client the reason, and counts it.
   void close(Reason reason, const std::string& detail = "");
 
+  // Call this after a change of the rules or the roles. A session that they refuse can't move or
+  // sleep, and is closed if it has no server.
+  void check_admission();
   // Ends the session if its client's machine is gone.
   void check_client();
   // Leaves the reviews if nothing is left to do. Call it only while the plan is calm.
@@ -177,6 +180,7 @@ class Relay final : public Task {
   Stage stage_;
   Scheduler::Place place_{hub_.scheduler, *this};
   Order order_ = Order::go;
+  std::optional<std::string> ban_;  // why the router would refuse this client now
   Episode episode_;
   std::unique_ptr<Absence> absence_;  // set while there is no server connection
   Remainder remainder_;

@@ -94,14 +94,13 @@ TlsConnection new_connection(SSL_CTX* context) {
 
 }  // namespace
 
-Tls::Tls(const Values& files, std::string sslmode)
-    : sslmode_(std::move(sslmode)), checks_clients_(files.contains("client_tls_ca_file")) {
+Tls::Tls(const Values& files, std::string sslmode) : sslmode_(std::move(sslmode)) {
   if (offered_to_servers()) {
     for_servers_ = new_context(files, "server_tls_", sslmode_.starts_with("verify"));
     offer_p256_first(for_servers_.get());
   }
   if (!files.contains("client_tls_cert_file")) return;
-  for_clients_ = new_context(files, "client_tls_", checks_clients_);
+  for_clients_ = new_context(files, "client_tls_", files.contains("client_tls_ca_file"));
   SSL_CTX_set_alpn_select_cb(for_clients_.get(), select_protocol, nullptr);
 }
 

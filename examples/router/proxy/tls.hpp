@@ -17,7 +17,6 @@ class Tls {
   Tls(const Values& files, std::string sslmode);
 
   bool offered_to_clients() const { return for_clients_ != nullptr; }
-  bool required_of_clients() const { return checks_clients_; }
   bool offered_to_servers() const { return sslmode_ != "disable"; }
   bool required_of_servers() const { return offered_to_servers() && sslmode_ != "prefer"; }
 
@@ -29,7 +28,6 @@ class Tls {
 
  private:
   std::string sslmode_;
-  bool checks_clients_;
   std::shared_ptr<SSL_CTX> for_clients_, for_servers_;
 };
 

@@ -36,6 +36,7 @@ void keep_blocked(json::Array& rows) {
       for (const auto& pid : *list->as_array()) involved.insert(pid.as_int().value_or(0));
       involved.insert(row.get_int("pid").value_or(0));
     }
+  involved.erase(0);  // a prepared transaction has no row, but a sleeping session has this number
   std::erase_if(rows, [&](const json::Value& row) {
     return !involved.contains(row.get_int("pid").value_or(0));
   });

@@ -15,23 +15,28 @@ SET lock_timeout = 2000;
 SELECT pg_advisory_lock(1936746860, 8))";
 
 // A statement can contain a password, so the result has only its first word. PostgreSQL reports a
-// prepared transaction as the process 0.
+// prepared transaction as the process 0. A number from 2^23 on names a group of sleeping sessions,
+// and its port is their count.
 constexpr const char* backends_sql = R"(
 WITH parts AS (
-  SELECT classid::int8 & 16777215 AS pid, classid::int8 >> 24 AS part, objid::int8 AS value
+  SELECT classid::int8 & 16777215 AS pid, classid::int8 >> 24 AS part, objid::int8 AS value,
+    CASE WHEN classid::int8 & 8388608 > 0 THEN pid END AS sleeps_at
   FROM pg_locks JOIN pg_database d ON d.oid = database
   WHERE locktype = 'advisory' AND objsubid = 2 AND classid::int8 >> 24 < 8
     AND datname = '{database}' AND {trusted}
 ), clients AS (
-  SELECT pid, max(value) FILTER (WHERE part = 5) AS port, coalesce(
+  SELECT pid, sleeps_at, max(value) FILTER (WHERE part = 6) AS role_id,
+    max(value) FILTER (WHERE part = 7) AS database_id,
+    max(value) FILTER (WHERE part = 5) AS port, coalesce(
     host('0.0.0.0'::inet + max(value) FILTER (WHERE part = 0)),
     host(string_agg(to_hex(value >> 16) || ':' || to_hex(value & 65535), ':' ORDER BY part)
          FILTER (WHERE part BETWEEN 1 AND 4)::inet),
     'local') AS address
-  FROM (SELECT pid, part, max(value) AS value FROM parts GROUP BY pid, part) p GROUP BY pid
+  FROM (SELECT pid, sleeps_at, part, max(value) AS value FROM parts GROUP BY 1, 2, 3) p
+  GROUP BY pid, sleeps_at
   HAVING count(*) FILTER (WHERE part BETWEEN 1 AND 4) IN (0, 4)
 )
-SELECT coalesce(json_agg(r), '[]') FROM (
+SELECT coalesce(json_agg(r), '[]') FROM ((
   SELECT a.pid, usename AS user, datname AS database,
     CASE backend_type WHEN 'client backend' THEN application_name ELSE backend_type END
       AS application,
@@ -50,7 +55,15 @@ SELECT coalesce(json_agg(r), '[]') FROM (
     AND (backend_type = 'client backend' OR xact_start IS NOT NULL OR wait_event_type = 'Lock'
          OR backend_type = 'startup' AND a.pid IN (
            SELECT pid FROM pg_locks WHERE mode = 'AccessExclusiveLock'))
-  ORDER BY xact_start, a.pid) r)";
+  ORDER BY xact_start, a.pid
+) UNION ALL (
+  SELECT 0, rolname, d.datname, NULL, CASE WHEN c.pid > 8388608 THEN c.address END, NULL,
+    coalesce(host(client_addr), 'local'), 'sleeping', NULL, NULL, NULL, NULL
+  FROM clients c JOIN pg_stat_activity a ON a.pid = sleeps_at
+    LEFT JOIN pg_roles r ON r.oid::int8 = role_id
+    LEFT JOIN pg_database d ON d.oid::int8 = database_id,
+    generate_series(1, least(c.port, 100000))
+  ORDER BY sleeps_at, c.pid)) r)";
 
 // Multixact ids wrap around in the same way as transaction ids.
 constexpr const char* usage_sql = R"(
