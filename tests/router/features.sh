@@ -11,6 +11,9 @@ step_access() {
     need both refuses "$login"
   done
 
+  need refuses 1 "port=6434 user=replicator password=$REPLICATION_PASSWORD"
+  need logged 1 'does not admit role "replicator": it has a privilege'
+
   need sql "$LEADER" 'ALTER ROLE "o""dd one" PASSWORD $$y$$'
   soon both admits "$odd password=y"
   need sql "$LEADER" 'ALTER ROLE "o""dd one" NOLOGIN'

@@ -102,6 +102,7 @@ void Arrival::begin_login() {
   const auto method = required_method(plan, client_.peer, identity);
   if (!plan.logins || awaits_role()) return;
 
+  role_problem_ = why_role_is_refused(plan, method, identity.user);
   login_.emplace(client_.identity, method, plan.secret_of(identity.user));
   client_.stream->out += login_->challenge();
 }
@@ -189,7 +190,9 @@ void Arrival::refuse(const Refusal& refusal) {
 
   if (startup_)
     log_line("LOG",
-             fmt::format("refused a login from {}: {}", client_.peer.describe(), refusal.what()));
+             fmt::format("refused a login from {}: {}",
+                         client_.peer.describe(),
+                         role_problem_.value_or(refusal.what())));
   client_.stream->out += refusal.original.empty()
                              ? error_message("FATAL", refusal.code, refusal.what())
                              : refusal.original;

@@ -41,6 +41,7 @@ class Arrival final : public Task {
   bool direct_tls_ = false, asked_tls_ = false, asked_gss_ = false;
   std::optional<Startup> startup_;
   std::optional<ClientLogin> login_;
+  std::optional<std::string> role_problem_;  // the client hears only of a wrong password
   std::optional<Dial> dial_;
 };
 
