@@ -484,6 +484,7 @@ def lost_scripts(count: int) -> None:
     for process, (name, first, rest) in zip(running, scripts):
         said = process.communicate(rest, timeout=100)[1]
         expect(process.returncode, 2, (name, first, rest, said))
+        expect("was shut down" in said, first == sleep, said)
     expect(prepared([]).ask("SELECT count(*) FROM games"), "0")
 
 

@@ -45,7 +45,7 @@ void Relay::check_server() {
   // A session that crashes says nothing. On a silent machine, none does.
   const bool is_cleared = word == LastWord::crash_of_another || (!last && !stream.ended);
   stream.in.resize(withheld);
-  lose_server(!is_cleared);
+  lose_server(!is_cleared, stops);
 }
 
 // Only a session that was parked in a hold knows that the next server has all its commits.
@@ -73,10 +73,11 @@ void Relay::leave_server(Absence::Cause cause) {
   hub_.review_soon();
 }
 
-void Relay::lose_server(bool is_suspect) {
+void Relay::lose_server(bool is_suspect, bool is_planned) {
   if (conversation_.within_answer()) throw Obstacle(Reason::server_lost, backend_.stream->failure);
   auto withheld = std::move(backend_.stream->in);
   leave_server(Absence::Cause::loss);
+  absence_->is_planned = is_planned;
   must_not_repeat_ |= is_suspect;
 
   const auto evidence = own_evidence(conversation_, backend_.state, withheld);
@@ -90,7 +91,9 @@ void Relay::settle_requests(const Evidence& evidence) {
                            backend_.state,
                            withheld,
                            evidence,
-                           {.is_suspect = must_not_repeat_, .of_script = is_script_});
+                           {.is_suspect = must_not_repeat_,
+                            .of_script = is_script_,
+                            .is_planned = absence_->is_planned});
   client_.stream->out += settlement.answers;
   for (const auto outcome : settlement.outcomes)
     ++hub_.counts.interrupted.at(counter_of(outcome, conversation_.status()));

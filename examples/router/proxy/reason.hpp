@@ -59,7 +59,7 @@ inline constexpr std::array<ReasonText, 24> reason_texts = {{
     {"privileged_setting", "the session has a setting that its role may not make"},
     {"restore", "the session's state could not be restored"},
     {"terminated", "an administrator has terminated the session"},
-    {"server_lost", "the session's server has failed"},
+    {"server_lost", "the session has lost its server"},
     {"timeout", "no primary was ready in time"},
     {"behind", "the next server has not replayed what the session may have read"},
     {"lost_commit", "the next primary may lack a commit that was acknowledged"},

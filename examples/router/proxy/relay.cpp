@@ -254,7 +254,8 @@ void Relay::close(Reason reason, const std::string& detail) {
   // the request was kept from running.
   std::optional<Failure> failure;
   if (absence_ || (reason != Reason::busy && reason != Reason::lost_statement))
-    failure = failure_for(absence_ ? absence_->outcome : Outcome::unknown);
+    failure = absence_ ? failure_for(absence_->outcome, absence_->is_planned)
+                       : failure_for(Outcome::unknown);
   if (awaits_verdict()) ++hub_.counts.interrupted.back();
   end("57P01", fmt::format("terminating connection because {}", sentence), failure);
 }

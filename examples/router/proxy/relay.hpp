@@ -114,6 +114,7 @@ class Relay final : public Task {
     std::optional<std::string> withheld{};  // the last answers, until the verdict
     Outcome outcome = Outcome::unknown;     // of the requests that are still open
     std::string statements{};               // see Settlement
+    bool is_planned = false;                // see Loss
     int broken_restores = 0;
   };
   bool has_request() const { return !client_.stream->in.empty() || conversation_.has_open_work(); }
@@ -147,7 +148,7 @@ class Relay final : public Task {
   void check_server();
   bool leaves_stopping_server(bool is_shutdown);
   void leave_server(Absence::Cause cause);
-  void lose_server(bool is_suspect);
+  void lose_server(bool is_suspect, bool is_planned);
   void settle_requests(const Evidence& evidence);
 
   // move.cpp

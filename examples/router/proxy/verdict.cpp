@@ -85,6 +85,7 @@ std::string_view first_batch_of(std::string_view requests) {
 // Answers open requests with 40001. Returns a reason instead if the session can't go on then.
 std::optional<Reason> fail_requests(Conversation& conversation,
                                     const SessionState& state,
+                                    const Loss& loss,
                                     Settlement& settlement) {
   const auto requests = conversation.open_requests().value_or("");
   const auto batch = first_batch_of(requests);
@@ -97,7 +98,7 @@ std::optional<Reason> fail_requests(Conversation& conversation,
       return Reason::lost_statement;
   }
 
-  const auto [code, text] = failure_for(Outcome::rolled_back);
+  const auto [code, text] = failure_for(Outcome::rolled_back, loss.is_planned);
   const auto error = error_message("ERROR", code, text);
   const auto& shown = conversation.shown();
   if (conversation.status() != 'I' || begins) {
@@ -162,25 +163,24 @@ Outcome outcome_of(const Facts& facts) {
   return facts.finishes_prepared_transaction ? Outcome::still_prepared : Outcome::rolled_back;
 }
 
-Failure failure_for(Outcome outcome) {
+Failure failure_for(Outcome outcome, bool is_planned) {
+  const std::string event = is_planned ? "its server was shut down" : "its server was lost";
   switch (outcome) {
     case Outcome::repeated:
     case Outcome::rolled_back:
-      return {"40001", "the transaction was rolled back, because its server has failed"};
+      return {"40001", "the transaction was rolled back, because " + event};
     case Outcome::without_rows:
-      return {"08007", "the request has committed, but its result was lost with its server"};
+      return {"08007", "the request has committed, but its result did not arrive before " + event};
     case Outcome::partial:
-      return {"08007", "the request has committed partly before its server failed"};
+      return {"08007", "the request has committed partly before " + event};
     case Outcome::outside:
-      return {"08007",
-              "the request may have acted outside its transaction before its server failed"};
+      return {"08007", "the request may have acted outside its transaction before " + event};
     case Outcome::still_prepared:
-      return {"08007",
-              "the prepared transaction was not finished before its server failed; send the "
-              "command again"};
+      return {
+          "08007",
+          "the prepared transaction was not finished before " + event + "; send the command again"};
     default:
-      return {"08007",
-              "the request's server has failed, and it is unknown whether it has committed"};
+      return {"08007", "it is unknown whether the request has committed before " + event};
   }
 }
 
@@ -260,7 +260,7 @@ Settlement settle(Conversation& conversation,
 
     end_if(outcome != Outcome::rolled_back, Reason::server_lost);
     end_if(loss.of_script, Reason::lost_statement);
-    if (!result.end) result.end = fail_requests(conversation, state, result);
+    if (!result.end) result.end = fail_requests(conversation, state, loss, result);
     break;
   }
   end_if(loss.of_script && conversation.status() != 'I', Reason::lost_statement);

@@ -52,17 +52,20 @@ Outcome outcome_of(const Facts& facts);
 
 // The error for an outcome.
 struct Failure {
-  const char *code, *text;
+  const char* code;
+  std::string text;
 };
-Failure failure_for(Outcome outcome);
+// `is_planned`: as in Loss.
+Failure failure_for(Outcome outcome, bool is_planned = false);
 
 // Why the session can't go on after the loss of its server, if that is so.
 std::optional<Reason> obstacle_after_loss(const SessionState& state);
 
 // What the relay knows about a loss.
 struct Loss {
-  bool is_suspect = true;  // as in Facts
-  bool of_script = false;  // the client would ignore an error
+  bool is_suspect = true;   // as in Facts
+  bool of_script = false;   // the client would ignore an error
+  bool is_planned = false;  // the server was shut down, and has not failed
 };
 
 struct Settlement {
