@@ -27,7 +27,8 @@ std::string checked_name(const std::string& name, bool is_database) {
   const bool keyword = name == "samerole" || name == "samegroup" || name == "replication";
   if (name.front() == '+' || name.front() == '@' || plain.front() == '/' ||
       (is_database && keyword))
-    fail("PgBouncer does not support {}; list the names", name);
+    fail("a rule can't have a group, a file, a pattern or a keyword such as {}; list the names",
+         name);
   return in_quotes(plain);
 }
 

@@ -97,7 +97,7 @@ TEST_CASE("router: a wrong setting is refused with its cure") {
   const Values cases = {
       {"acces: []", "--help"},
       {"access: []", "has no rule"},
-      {"access: ['host all +staff all reject']", "list the names"},
+      {"access: ['host all +staff all reject']", "can't have a group"},
       {"access: ['host samerole all all reject']", "list the names"},
       {"access: ['host all all office.example reject']", "not a network"},
       {"access: ['host all all 10.0.0.0/33 reject']", "not a network"},
