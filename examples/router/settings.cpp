@@ -12,6 +12,7 @@
 #include "access.hpp"
 #include "common/library/model.hpp"
 #include "config/yaml.hpp"
+#include "config/yaml_text.hpp"
 #include "credentials.hpp"
 #include "net/http.hpp"
 #include "pooler/pooler_file.hpp"
@@ -392,16 +393,15 @@ std::string find_pgbouncer(const std::string& name, const std::string& search_pa
       name);
 }
 
-// The messages of yaml-cpp can quote a part of a password, and often name the wrong place.
+// Accepts the same files as a node. The messages of yaml-cpp can quote a part of a password, and
+// often name the wrong place.
 std::string read_yaml(const std::string& path) {
-  auto text = read_text(path);
-  try {
-    YAML::Load(text);
-  } catch (const YAML::Exception&) {
-    const auto parsed = spilo::config::parse_yaml(text);
-    fail("{}: not YAML{}", path, parsed ? "" : ": " + parsed.error().detail());
-  }
-  return text;
+  const auto text = read_text(path);
+  const auto parsed = spilo::config::parse_yaml(text);
+  if (!parsed) fail("{}: not YAML: {}", path, parsed.error().detail());
+  if (!parsed->value.is_null() && !parsed->value.is_object())
+    fail("{}: must hold keys and values, such as `scope: demo`", path);
+  return spilo::config::as_utf8(text);
 }
 
 }  // namespace

@@ -182,11 +182,23 @@ TEST_CASE("router: a typo does not print the password") {
   }
 }
 
-TEST_CASE("router: a tab in the file is named") {
+TEST_CASE("router: it reads the same files as a node, and names the same mistakes") {
   const auto path =
       std::filesystem::temp_directory_path() / fmt::format("router-{}.yml", ::getpid());
   write_private(path, "scope: a\nrouter:\n  access: x\n\tlisten: y\n");
   CHECK_THROWS_WITH(load_settings(path), doctest::Contains("line 4, column 1: a tab"));
+  write_private(path, "scope: a\n---\nrouter: {}\n");
+  CHECK_THROWS_WITH(load_settings(path), doctest::Contains("2 YAML documents"));
+
+  const std::string text =
+      "postgresql: {authentication: {router: {password: p}}}\rrouter:\r  max_clients: 7\r"
+      "  access: [local all all md5]\r";
+  std::string wide = "\xFF\xFE";
+  for (const char c : text) wide += {c, '\0'};
+  for (const auto& file : {text, wide}) {
+    write_private(path, file);
+    CHECK(load_settings(path).max_clients == 7);
+  }
   std::filesystem::remove(path);
 }
 

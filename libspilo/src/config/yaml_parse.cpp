@@ -9,6 +9,7 @@
 #include "config/yaml.hpp"
 #include "yaml_mistake.hpp"
 #include "yaml_scalar.hpp"
+#include "yaml_text.hpp"
 
 namespace spilo::config {
 namespace {
@@ -196,9 +197,8 @@ void refuse_unfinished_end(const std::string& text) {
   YAML::Parser(in).HandleNextDocument(ignored);
 }
 
-// Converts UTF-16 with a byte order mark, which Windows programs write. Also converts lines that
-// end with a carriage return alone. Invalid UTF-16 is returned unchanged, and the caller reports
-// it.
+}  // namespace
+
 std::string as_utf8(std::string_view text) {
   namespace conv = boost::locale::conv;
   std::string out(text);
@@ -217,8 +217,6 @@ std::string as_utf8(std::string_view text) {
   if (!out.contains('\n')) std::ranges::replace(out, '\r', '\n');
   return out;
 }
-
-}  // namespace
 
 Result<YamlDocument> parse_yaml(std::string_view given) {
   const auto text = as_utf8(given);
