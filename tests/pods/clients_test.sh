@@ -74,8 +74,8 @@ settle() {
 
 # Without the sessions that the router has closed, because a crash has interrupted their statement.
 sessions() {
-  k logs "$client" |
-    awk '/^session$/ { ++n } /FATAL:.*rolled back|(ERROR|FATAL):.*has committed/ { --n } END { print n }'
+  k logs "$client" | awk '/^session$/ { ++n }
+    /FATAL:.*rolled back|(ERROR|FATAL):.*has committed/ { --n } END { print n }'
 }
 errors() { k logs "$client" | grep -cE 'ERROR|FATAL|error:' || true; }
 declare -A first_row had_sessions had_errors
