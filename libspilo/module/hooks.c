@@ -81,7 +81,8 @@ static void on_utility(UTILITY_PARAMETERS) {
     kind = session_before_utility(plan, text, context == PROCESS_UTILITY_TOPLEVEL);
   rivals_on_statement();
   gate_before_utility(plan->utilityStmt);
-  if (!runs_gate_command(plan->utilityStmt)) run_utility(UTILITY_ARGUMENTS);
+  if (!runs_gate_command(plan->utilityStmt) && !runs_slot_command(plan->utilityStmt))
+    run_utility(UTILITY_ARGUMENTS);
   if (session_reports != 0) session_after_utility(plan, tag, kind, completion);
 }
 

@@ -36,6 +36,7 @@ void _PG_init(void) {
   gate_init();
   rivals_init();
   process_ids_init();
+  slot_copy_init();
   session_init();
   install_hooks();
 }

@@ -163,6 +163,11 @@ extern void restore_process_id(int32 at_login);
 // Returns true if it has sent the notification itself, with another sender.
 extern bool replaces_notification(const char* body, size_t length);
 
+// ---- slot_copy.c
+extern void slot_copy_init(void);
+// Returns false unless the statement is the agent's `SET spilo.slot_copy`.
+extern bool runs_slot_command(const Node* node);
+
 // ---- session.c; session.h has the rest
 extern void session_init(void);
 

@@ -44,9 +44,9 @@ void wait_for_replay(Node& a, Node& b) {
   REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
 }
 
-Result<void> copy_slot(Node& a, Node& b) {
+Result<void> copy_slot(Node& a, Node& b, ha::TaskKind kind = ha::TaskKind::restart) {
   wait_for_replay(a, b);
-  ha::Task task{.kind = ha::TaskKind::restart, .upstream = a.as_upstream()};
+  ha::Task task{.kind = kind, .upstream = a.as_upstream()};
   task.copy_slots = {"reader"};
   return b.perform(task);
 }
@@ -169,7 +169,32 @@ TEST_CASE("slot files: a copy can decode changes from before a rewrite of the ca
   REQUIRE_OK(a.sql("CREATE TABLE t AS SELECT 1 AS i; TRUNCATE t; INSERT INTO t VALUES (2)"));
   REQUIRE_OK(a.sql("VACUUM FULL"));
   REQUIRE_OK(a.sql("CHECKPOINT"));
-  REQUIRE_OK(copy_slot(a, b));
+  SUBCASE("by a restart, which lets a running query end") {
+    const auto report = b.session();
+    REQUIRE_OK(report);
+    const auto deadline = bench.clock.now() + 60s;
+    REQUIRE_OK(run(bench.io, (*report)->query("SET application_name = report; BEGIN", deadline)));
+    bool ended = false;
+    boost::asio::co_spawn(
+        bench.io,
+        (*report)->query("SELECT pg_sleep(1); COMMIT", deadline),
+        [&](const std::exception_ptr&, const Result<pg::Rows>& rows) { ended = rows.has_value(); });
+    REQUIRE_OK(copy_slot(a, b));
+    CHECK(ended);
+  }
+  SUBCASE("without a restart") {
+    wait_for_replay(a, b);
+    REQUIRE_OK(b.sql("CHECKPOINT"));  // this removes the mappings that the replay has written
+    const auto before = b.observe();
+    const auto loaded = copy_slot(a, b, ha::TaskKind::reload);
+    if (!before.has_module) {
+      CHECK((loaded.has_error() && loaded.error().is(errc::unsupported)));
+      return;
+    }
+    REQUIRE_OK(loaded);
+    REQUIRE_OK(copy_slot(a, b, ha::TaskKind::reload));  // this replaces the copy
+    CHECK(b.observe().postmaster_pid == before.postmaster_pid);
+  }
   REQUIRE_OK(b.perform(ha::TaskKind::promote));
   CHECK(b.value("SELECT count(*) FROM pg_logical_slot_get_changes('reader', NULL, NULL) "
                 "WHERE data LIKE 'table public.t: INSERT%'") == "2");

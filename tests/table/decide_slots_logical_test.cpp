@@ -195,6 +195,44 @@ TEST_CASE("decide: logical slots outlive a failover") {
   });
 }
 
+TEST_CASE("decide: a replica restarts for a logical slot only if it must, and only if it can") {
+  auto c = healthy();
+  c.config().logical_slots = {{.name = "feed", .database = "app", .plugin = "pgoutput"}};
+  c.cluster().status.slots["feed"] = Lsn{900};
+  c.memory.copies_missing_since = t0 - 1min;
+  const auto starts = [&](ha::TaskKind kind) {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* start = effect_of<ha::StartTask>(decision);
+    return decision.rule == "copy-slots" && start != nullptr && start->task.kind == kind;
+  };
+  c.node().has_module = true;
+  CHECK(starts(ha::TaskKind::reload));
+
+  c.memory.slots_tried = {"feed"};
+  c.memory.copied_slots_at = t0 - 1s;
+  c.memory.slots_failure = Error(errc::unsupported);
+  CHECK(starts(ha::TaskKind::restart));
+
+  SUBCASE("it lacks a library") {
+    c.node().lacks = {"the library extra"};
+  }
+  SUBCASE("the other standby of a strict cluster has not come back") {
+    c.config().synchronous_mode = c.config().synchronous_mode_strict = true;
+    member(c, "n3").replication_state = "streaming";
+    REQUIRE(starts(ha::TaskKind::restart));
+    member(c, "n3").replication_state.clear();
+  }
+  SUBCASE("a member with an earlier turn has waited for the same restart") {
+    auto earlier = member(c, "n3");
+    earlier.name = NodeName("n0");
+    c.cluster().members.insert(c.cluster().members.begin(), earlier);
+    c.memory.copied_slots_at = t0 - 30s;
+    REQUIRE(starts(ha::TaskKind::restart));
+    c.memory.other_restarted_at = t0 - 1s;
+  }
+  CHECK(!starts(ha::TaskKind::restart));
+}
+
 TEST_CASE("decide: the pause after a refused copy of a logical slot grows to five minutes") {
   const auto tries_again = [](Duration failing_for, Duration waited) {
     auto c = healthy();

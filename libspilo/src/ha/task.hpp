@@ -121,7 +121,8 @@ struct Task {
   // commit of the new primary waits for them.
   SyncNames sync_names;
   Duration timeout{};  // for stop, start and restart; 0: the adapter's default
-  // For restart of a replica: logical slots to copy from `upstream`, the primary.
+  // For reload and restart of a replica: logical slots to copy from `upstream`, the primary. A
+  // reload fails with `unsupported` if the copies need a restart.
   std::vector<std::string> copy_slots;
   std::string reason;               // shown in logs and status
   std::vector<LogPosition> losses;  // for rejoin: see ClusterView::losses

@@ -247,6 +247,7 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
       co_return co_await rejoin.run(task);
     case ha::TaskKind::reload: {
       auto reloaded = co_await reload(task.force);
+      if (!task.copy_slots.empty()) co_return co_await load_slots(task);
       if (reloaded.has_error() || !postmaster.live()) co_return reloaded;
       if (configuration.target().needs_restart() && !dynamic.pause) {
         log.warning(

@@ -58,6 +58,7 @@
 #include "settings/settings.hpp"
 #include "site/giving_way.hpp"
 #include "slots/slot_files.hpp"
+#include "slots/slot_loader.hpp"
 #include "slots/slots.hpp"
 #include "survey/fitness.hpp"
 #include "upstream/other_servers.hpp"
@@ -152,6 +153,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   bool only_read_from();
   Async<bool> has_received(Lsn position, TimePoint deadline);
   Async<void> reach_readers(std::vector<SlotCopy> copies);
+  Async<void> load_slots(ha::Task task);
   Async<void> stop_in_order(ha::Task task);
   Async<void> restart(ha::Task task) override;
 
@@ -327,6 +329,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   TlsFiles tls_files{context, configuration};
   Copier copier{context, copy, others, configuration};
   SlotFiles slot_files{context, configuration.settings(), others};
+  SlotLoader slot_loader{context, slot_files};
   OwnLog own_log{context};
   GivingWay giving_way{context, own_log, others, upstream_log};
   UnarchivedWal unarchived_wal{context, configuration};

@@ -235,11 +235,12 @@ scenario_consumer_cases() {
 
 # Slots that users create, and that the configuration never lists.
 scenario_own_slots() {
-  local node create="select from pg_create_logical_replication_slot"
+  local node server create="select from pg_create_logical_replication_slot"
   consumer_cluster
   need "the standbys vote" soon running_nodes_vote
   need "a slot is ignored" ctl_says 0 edit-config --force -q -s 'ignore_slots=[{name: scratch}]'
   sql "$LEADER" "select from pg_create_physical_replication_slot('barman', true)"
+  server=$(postmaster "${STANDBYS[0]}")
   for node in scratch pg_1_sync_2_3 capture; do
     sql "$LEADER" "$create('$node', 'test_decoding')"
   done
@@ -250,6 +251,7 @@ scenario_own_slots() {
   }
   need "each node has the slot" soon all_have_capture 1
   need "the standbys vote" soon running_nodes_vote
+  check "the replica has not restarted" gives "$server" postmaster "${STANDBYS[0]}"
   check "a replica has no other copy" gives 1 count_slots "${STANDBYS[0]}" "slot_type = 'logical'"
   check "it sends feedback" gives on sql "${STANDBYS[0]}" "show hot_standby_feedback"
   check "the primary has kept Barman's slot" gives 1 count_slots "$LEADER" "slot_name = 'barman'"

@@ -6,7 +6,7 @@
 namespace spilo::ha::rules {
 namespace {
 
-// Each copy of logical slots restarts the server, so copies must be rare.
+// A copy of logical slots can restart the server, so repeated copies must be rare.
 constexpr Duration copy_pause = 5min;
 
 // Returns how many members restart for copies of logical slots before this one. The members take
@@ -22,6 +22,7 @@ int turn_of(const Situation& s) {
 Duration pause_after_copy(const Situation& s, const std::vector<std::string>& slots) {
   const auto& failure = s.mem.slots_failure;
   if (!failure) return copy_pause;
+  if (failure->is(errc::unsupported)) return {};
   // The leader may have refused only one connection. So the pause is short at first, and doubles.
   if (!failure->is(errc::not_found))
     return std::clamp<Duration>(
@@ -35,7 +36,7 @@ Duration pause_after_copy(const Situation& s, const std::vector<std::string>& sl
   return has_wal ? 1min : copy_pause;
 }
 
-// Returns the slots for which this replica restarts.
+// Returns the slots that this replica must copy or take over.
 std::vector<std::string> slots_to_install(const Situation& s) {
   auto out = duties::slots_to_copy(s);
   // The replica would give up such a copy at once.
@@ -53,7 +54,7 @@ std::vector<std::string> slots_to_install(const Situation& s) {
 Duration first_delay(const Situation& s, const std::vector<std::string>& slots) {
   const auto& copies = s.node->logical_slots;
   // After a change of a slot's plugin or database, the leader needs a heartbeat to replace the slot
-  // or to list it in `lost_slots`. An earlier restart would only copy the old slot again.
+  // or to list it in `lost_slots`. An earlier attempt would only copy the old slot again.
   if (std::ranges::any_of(copies, [&](const LogicalSlot& copy) {
         return !copy.lost && std::ranges::contains(slots, copy.name);
       }))
@@ -67,12 +68,51 @@ Duration first_delay(const Situation& s, const std::vector<std::string>& slots) 
   return 1s;
 }
 
+// Whether the server module can't load these slots into the running server.
+bool needs_restart(const Situation& s, const std::vector<std::string>& slots, bool tried) {
+  const auto& failure = s.mem.slots_failure;
+  return !s.node->has_module || (tried && failure && failure->is(errc::unsupported)) ||
+         std::ranges::any_of(s.node->logical_slots, [&](const LogicalSlot& copy) {
+           return copy.synced && std::ranges::contains(slots, copy.name);
+         });
+}
+
+// Whether commits need this standby, because the others are down.
+bool is_last_standby(const Situation& s) {
+  int others = 0;
+  int streaming = 0;
+  for (const auto& member : s.cluster->members) {
+    if (member.name == s.id.node || member.name == s.cluster->leader->holder) continue;
+    if (!duties::keeps_copies(s, member.name, member.tags)) continue;
+    ++others;
+    if (member.replication_state == "streaming") ++streaming;
+  }
+  return s.synchronous && s.config.synchronous_mode_strict &&
+         streaming < std::min(others, s.config.synchronous_node_count);
+}
+
+// Whether this replica may restart for copies that it could have made from `ready` on.
+bool may_restart(Plan& plan, TimePoint ready) {
+  constexpr Duration turn = 5s;
+  // Wait while another member restarts, but only for a limited time: its recovery may take hours.
+  const bool one_restarts = plan.now < ready + copy_pause &&
+                            std::ranges::any_of(
+                                plan.cluster->members,
+                                [&](const Member& one) {
+                                  return one.name != plan.id.node &&
+                                         (one.state == "restarting" || one.state == "starting");
+                                });
+  if (one_restarts) owned(plan.memory).other_restarted_at = plan.now;
+  // A server that lacks a library runs on, but may not start again.
+  if (one_restarts || !plan.node->lacks.empty() || is_last_standby(plan)) return false;
+  return !plan.waits_until(std::max(ready, plan.mem.other_restarted_at) + turn_of(plan) * turn);
+}
+
 }  // namespace
 
-// PostgreSQL loads slots from their files only when it starts. So a replica restarts to get copies
-// of the leader's logical slots.
+// PostgreSQL itself loads slots from their files only when it starts. So a replica restarts for its
+// copies if the server module can't load them.
 bool copy_slots(Plan& plan) {
-  constexpr Duration turn = 5s;
   if (!plan.leader_other || plan.paused || !plan.node->running() || !plan.node->streaming)
     return false;
   if (plan.may_lead_next()) return false;
@@ -91,20 +131,15 @@ bool copy_slots(Plan& plan) {
   const auto again = failed && plan.mem.copied_slots_at != TimePoint{}
                          ? plan.mem.copied_slots_at + pause_after_copy(plan, missing)
                          : TimePoint{};
-  const auto at = std::max(since + first_delay(plan, missing) + turn_of(plan) * turn, again);
-  // Wait while another member restarts, but only for a limited time: its recovery may take hours.
-  const bool one_restarts =
-      plan.now < since + copy_pause &&
-      std::ranges::any_of(
-          plan.cluster->members,
-          [](const Member& one) { return one.state == "restarting" || one.state == "starting"; });
-  if (plan.waits_until(at) || one_restarts) return false;
-  if (sync::leave_sync(plan))
+  const auto ready = std::max(since + first_delay(plan, missing), again);
+  const bool restarts = needs_restart(plan, missing, failed);
+  if (restarts ? !may_restart(plan, ready) : plan.waits_until(ready)) return false;
+  if (restarts && sync::leave_sync(plan))
     return plan.say("restarting for a copy of logical slots once no commit waits for this standby");
   owned(plan.memory).copied_slots_at = plan.now;
   owned(plan.memory).slots_tried = missing;
   const auto names = fmt::format("{}", fmt::join(missing, ", "));
-  plan.start(Task{.kind = TaskKind::restart,
+  plan.start(Task{.kind = restarts ? TaskKind::restart : TaskKind::reload,
                   .upstream = server::leader_of(plan),
                   .copy_slots = std::move(missing),
                   .reason = "logical slots are to be copied",
@@ -113,7 +148,11 @@ bool copy_slots(Plan& plan) {
 }
 
 void note_lost_copies(Update& u, const NodeView& view) {
-  if (u.f.node && (u.f.node->home != view.home || u.f.node->timeline < view.timeline))
+  if (!u.f.node) return;
+  // A new run of the server may be able to load slots.
+  const bool may_load = u.mem.slots_failure && u.mem.slots_failure->is(errc::unsupported) &&
+                        u.f.node->postmaster_pid != view.postmaster_pid && !u.f.task;
+  if (may_load || u.f.node->home != view.home || u.f.node->timeline < view.timeline)
     owned(u.memory).slots_tried.clear();
 }
 

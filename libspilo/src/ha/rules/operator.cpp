@@ -136,10 +136,11 @@ bool task_running(Plan& plan) {
   // writes the checkpoint before the restart.
   const bool serves =
       plan.node->running() && plan.is_replica() && plan.node->observed_at > running.started;
-  if (running.task.kind == TaskKind::restart && serves && election_is_open(plan)) {
-    if (!running.task.copy_slots.empty()) owned(plan.memory).copied_slots_at = TimePoint{};
+  const bool copies = !running.task.copy_slots.empty();
+  if ((running.task.kind == TaskKind::restart || copies) && serves && election_is_open(plan)) {
+    if (copies) owned(plan.memory).copied_slots_at = TimePoint{};
     plan.emit(CancelTask{running.id});
-    return plan.say("cancelling the restart, no node leads");
+    return plan.say("cancelling the {}, no node leads", to_text(running.task.kind));
   }
   return plan.mention("{} in progress{}",
                       to_text(running.task.kind),

@@ -64,6 +64,7 @@ struct RulesMemory {
 
   // ---- copies of logical slots
   TimePoint copies_missing_since{};      // since when a replica lacks logical slots; zero: none
+  TimePoint other_restarted_at{};        // when another member was last seen in a restart
   TimePoint copied_slots_at{};           // last attempt to copy logical slots
   std::vector<std::string> slots_tried;  // the logical slots in the last attempt to copy
   std::optional<Error> slots_failure;    // why that attempt failed; none: it succeeded

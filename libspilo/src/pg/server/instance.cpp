@@ -478,6 +478,24 @@ Async<void> PgController::Impl::reach_readers(std::vector<SlotCopy> copies) {
   co_return Result<void>{};
 }
 
+Async<void> PgController::Impl::load_slots(ha::Task task) {
+  const auto possible = co_await slot_loader.can_load(task.copy_slots);
+  if (possible.has_error()) co_return possible;
+  const auto copies = co_await slot_files.read(task.upstream, task.copy_slots);
+  if (copies.has_error()) co_return copies.error();
+  auto out = co_await reach_readers(*copies);
+  if (out.has_error()) co_return out;
+  if (copies->size() < task.copy_slots.size())
+    out = Error(errc::not_found, "some logical slots were not copied");
+  for (const auto& copy : *copies) {
+    const auto loaded = co_await slot_loader.load(task.upstream, copy);
+    if (loaded.has_error()) out = loaded.error().in("logical slot " + copy.name);
+    const bool cancelled = co_await is_cancelled();
+    if (cancelled) break;
+  }
+  co_return out;
+}
+
 Async<void> PgController::Impl::restart(ha::Task task) {
   NodeView view;
   directory_observer.look_at_control_file(view);
@@ -497,6 +515,16 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   if (standby && dynamic.standby_cluster && task.newest_timeline == TimelineId{} && seen &&
       seen->streaming)
     task.newest_timeline = seen->timeline;
+
+  if (standby && !task.copy_slots.empty()) {
+    const auto quiet = co_await slot_loader.await_transactions();
+    if (quiet.has_error()) co_return quiet;
+    co_await fitness.check(answer_due(5s));
+    if (!fitness.lacks().empty())
+      co_return Error(errc::conflict,
+                      "not restarting to copy logical slots, because this machine lacks " +
+                          fitness.lacks().front());
+  }
 
   std::vector<SlotCopy> slots;
   const auto synced = slot_files.synced_among(task.copy_slots);

@@ -44,8 +44,9 @@ T in_state(std::string_view state, std::size_t at) {
   if (state.size() >= at + sizeof value) std::memcpy(&value, state.data() + at, sizeof value);
   return value;
 }
+constexpr std::size_t database_at = 80;
 bool is_logical(std::string_view state) {
-  return in_state<std::uint32_t>(state, 80) != 0;
+  return in_state<std::uint32_t>(state, database_at) != 0;
 }
 Lsn restart_of(std::string_view state) {
   return Lsn{in_state<std::uint64_t>(state, 96)};
@@ -98,7 +99,10 @@ Result<void> write_mappings(const std::string& directory, const Rows& files) {
     const auto content = bytes_of(files.text(row, 1));
     const auto present = read_file(path);
     if (content.empty() || (present.has_value() && present->starts_with(content))) continue;
-    if (auto written = write_unsynced(path, content); written.has_error()) return written;
+    // Do not truncate the file: the replay of a running server may be appending to it.
+    const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+    if (!file || ::write(file.get(), content.data(), content.size()) != std::ssize(content))
+      return file_error("write", path);
   }
   const FileDescriptor volume(::open(directory.c_str(), O_RDONLY | O_CLOEXEC));
   if (::syncfs(volume.get()) != 0) return file_error("sync", directory);
@@ -106,6 +110,10 @@ Result<void> write_mappings(const std::string& directory, const Rows& files) {
 }
 
 }  // namespace
+
+std::uint32_t database_of(const SlotCopy& copy) {
+  return in_state<std::uint32_t>(copy.state, database_at);
+}
 
 Lsn with_saved_slots(const std::string& data_dir, Lsn oldest) {
   for (const auto& name : names_in(data_dir + "/pg_replslot")) {
@@ -189,6 +197,12 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
 
 Async<void> SlotFiles::install(ha::Upstream upstream, std::vector<SlotCopy> copies) const {
   if (copies.empty()) co_return Result<void>{};
+  const auto copied = co_await copy_mappings(std::move(upstream));
+  if (copied.has_error()) co_return copied;
+  co_return write(copies);
+}
+
+Async<void> SlotFiles::copy_mappings(ha::Upstream upstream) const {
   const auto deadline = answer_due(clock_, options_, 5s);
   const auto params = others_.params_for(upstream, others_.rewind_account());
   const auto opened = co_await Connection::open(clock_, params, deadline);
@@ -209,8 +223,15 @@ Async<void> SlotFiles::install(ha::Upstream upstream, std::vector<SlotCopy> copi
   if (!work) co_return Error(errc::unavailable, "no thread is left to write pg_logical/mappings");
   const auto ended = co_await wait_for(work);
   if (ended.has_error()) co_return ended.error();
-  if (written->has_error()) co_return written->error();
-  co_return write(copies);
+  co_return *written;
+}
+
+Result<void> SlotFiles::write_snapshot(const SlotCopy& copy) const {
+  // A restartpoint can remove the WAL that read() has found.
+  if (const auto from = restart_of(copy.state); !has_wal(places_.data_dir(), from))
+    return Error(errc::not_found, missing_wal(copy.name, from));
+  if (copy.snapshot.empty()) return {};
+  return write_file(places_.data_dir() + "/" + copy.snapshot_file, copy.snapshot, 0600);
 }
 
 // Until a slot's directory is complete, its name ends with .tmp. If the agent is interrupted,
@@ -219,14 +240,9 @@ Result<void> SlotFiles::write(const std::vector<SlotCopy>& copies) const {
   const auto slots = places_.data_dir() + "/pg_replslot";
   Result<void> out;
   for (const auto& copy : copies) {
-    // The server's stop makes a restartpoint, which can remove the WAL that read() has found.
-    if (const auto from = restart_of(copy.state); !has_wal(places_.data_dir(), from)) {
-      out = Error(errc::not_found, missing_wal(copy.name, from));
+    if (auto written = write_snapshot(copy); written.has_error()) {
+      out = std::move(written);
       continue;
-    }
-    if (!copy.snapshot.empty()) {
-      auto written = write_file(places_.data_dir() + "/" + copy.snapshot_file, copy.snapshot, 0600);
-      if (written.has_error()) return written;
     }
     const auto place = fmt::format("{}/{}", slots, copy.name);
     // Replace an old copy in one step, so that a failure never leaves the replica without the slot.

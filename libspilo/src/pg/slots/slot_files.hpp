@@ -2,6 +2,7 @@
 // but PostgreSQL loads them from its files when it starts.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <vector>
 
@@ -23,6 +24,9 @@ struct SlotCopy {
   std::string snapshot;
 };
 
+// Returns the OID of the slot's database.
+std::uint32_t database_of(const SlotCopy& copy);
+
 // Returns `oldest`, or the earlier position from which a logical slot needs WAL after a crash.
 // Zero: the file of a slot can't be read.
 Lsn with_saved_slots(const std::string& data_dir, Lsn oldest);
@@ -36,9 +40,12 @@ class SlotFiles : Part {
   // Reads the files of these slots from the upstream. Leaves out slots whose reader could not
   // continue on this server.
   Async<std::vector<SlotCopy>> read(ha::Upstream upstream, std::vector<std::string> names) const;
-  // Copies the upstream's pg_logical/mappings, and then calls write(). Decoding needs these files after a
-  // rewrite of a catalogue, for example by VACUUM FULL. The server must be down, because a replica
-  // without a logical slot removes them at each restartpoint.
+  // Copies the upstream's pg_logical/mappings. Decoding needs these files after a rewrite of a
+  // catalogue, for example by VACUUM FULL. Each restartpoint removes those that no slot needs.
+  Async<void> copy_mappings(ha::Upstream upstream) const;
+  // Fails with `not_found` if this replica lacks the slot's WAL.
+  Result<void> write_snapshot(const SlotCopy& copy) const;
+  // Calls copy_mappings() and write(). The server must be down.
   Async<void> install(ha::Upstream upstream, std::vector<SlotCopy> copies) const;
   // Writes the slots to the data directory. The server must be down.
   Result<void> write(const std::vector<SlotCopy>& copies) const;
