@@ -4,12 +4,16 @@
 
 #include "executor/executor.h"
 #include "fmgr.h"
+#include "libpq/auth.h"
 #include "miscadmin.h"
+#include "replication/walsender.h"
 #include "session.h"
 #include "storage/ipc.h"
 #include "storage/lwlock.h"
 #include "storage/shmem.h"
 #include "tcop/utility.h"
+#include "utils/inval.h"
+#include "utils/syscache.h"
 
 // The parameters of ProcessUtility_hook, and the same as arguments.
 #if PG_VERSION_NUM >= 140000
@@ -33,7 +37,9 @@ static struct {
   object_access_hook_type access;
   needs_fmgr_hook_type lookup;
   fmgr_hook_type call;
+  ClientAuthentication_hook_type login;
 } previous;
+static PQcommMethods methods;
 
 // The structs of a fixed size come from the reserve that PostgreSQL keeps for such uses.
 static void on_request(void) {
@@ -56,6 +62,34 @@ static int on_message(char type, const char* body, size_t length) {
   if (!gate_admits(type, body, length) || !sequences_admit(type)) return 0;
   if (session_reports != 0 && !session_admits(type, body, length)) return 0;
   return send_message(type, body, length);
+}
+
+// Only WAL senders use this method, for their streams.
+static void on_stream_message(char type, const char* body, size_t length) {
+  await_stream_message(type, body, length);
+  previous_methods->putmessage_noblock(type, body, length);
+}
+
+static int on_sender_message(char type, const char* body, size_t length) {
+  await_slot_snapshot(type);
+  return on_message(type, body, length);
+}
+
+static void on_login(Port* port, int status) {
+  if (previous.login) previous.login(port, status);
+  if (!am_walsender || status != STATUS_OK) return;
+  if (am_db_walsender) methods.putmessage = on_sender_message;
+}
+
+#if PG_VERSION_NUM < 190000
+typedef int CacheNumber;
+#else
+typedef SysCacheIdentifier CacheNumber;
+#endif
+
+// The catalog of this callback hardly ever changes, so its calls are resets of all caches.
+static void on_cache_reset(Datum unused, CacheNumber cache, uint32 hash) {
+  if (hash == 0) await_sql_decoding();
 }
 
 static void run_utility(UTILITY_PARAMETERS) {
@@ -139,7 +173,6 @@ static void on_call(FmgrHookEventType event, FmgrInfo* function, Datum* argument
 #define INSTALL(hook, name) (previous.name = hook, hook = on_##name)
 
 void install_hooks(void) {
-  static PQcommMethods methods;
 #if PG_VERSION_NUM >= 150000
   INSTALL(shmem_request_hook, request);
 #else
@@ -152,10 +185,13 @@ void install_hooks(void) {
   INSTALL(object_access_hook, access);
   INSTALL(needs_fmgr_hook, lookup);
   INSTALL(fmgr_hook, call);
+  INSTALL(ClientAuthentication_hook, login);
   RegisterXactCallback(on_transaction, NULL);
+  CacheRegisterSyscacheCallback(TSPARSEROID, on_cache_reset, 0);
 
   previous_methods = PqCommMethods;
   methods = *previous_methods;
   methods.putmessage = on_message;
+  methods.putmessage_noblock = on_stream_message;
   PqCommMethods = &methods;
 }

@@ -37,6 +37,7 @@ void _PG_init(void) {
   rivals_init();
   process_ids_init();
   slot_copy_init();
+  consumers_init();
   session_init();
   install_hooks();
 }

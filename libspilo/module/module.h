@@ -168,6 +168,17 @@ extern void slot_copy_init(void);
 // Returns false unless the statement is the agent's `SET spilo.slot_copy`.
 extern bool runs_slot_command(const Node* node);
 
+// ---- members.c
+// Gets the names of the other members. Returns false if no agent has noted them.
+extern bool read_members(List** names);
+
+// ---- consumers.c
+extern void consumers_init(void);
+// Each function waits until the consumer may get what follows.
+extern void await_stream_message(char type, const char* body, size_t length);
+extern void await_slot_snapshot(char type);
+extern void await_sql_decoding(void);
+
 // ---- session.c; session.h has the rest
 extern void session_init(void);
 

@@ -55,6 +55,10 @@ TEST_CASE("doctor: what logical consumers can rely on") {
   CHECK(after([](NodeView& v) { v.logical_slots[0].failover = false; }) == "consumer-ahead ");
   CHECK(after([](NodeView& v) { v.awaited_slots.emplace_back("n1"); }) == "consumer-stalled ");
   CHECK(after([](NodeView& v) { v.server_version = 160015; }) == "consumer-version ");
+  CHECK(after([](NodeView& v) {
+          v.server_version = 160015;
+          v.has_module = true;
+        }) == "");
   CHECK(after([](NodeView& v) { v.server_version = 170006; }) == "consumer-version ");
   CHECK(after([](NodeView& v) { v.logical_slots[0].lost = true; }) == "slot-lost ");
   CHECK(after([](NodeView& v) { v.logical_slots.clear(); }) == "");

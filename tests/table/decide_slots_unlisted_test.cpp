@@ -62,6 +62,27 @@ bool restarts_for_copy(const Case& c) {
 
 }  // namespace
 
+TEST_CASE("decide: a new slot waits for the replicas that copy it") {
+  auto slot = users_slot();
+  slot.is_new = true;
+  auto c = primary_with({slot});
+  for (auto& each : c.cluster().members) each.replication_state = "streaming";
+  tag(c, "n3", R"({"nofailover":true})");
+  const NewSlotPlan waits{.copied = {slot}, .replicas = {member(c, "n2").conn_url}};
+  CHECK(next_slot_plan(c).new_slots == waits);
+
+  SUBCASE("it is ignored") {
+    c.config().ignored_logical_slots = {{.name = "capture"}};
+  }
+  SUBCASE("use_slots is off") {
+    c.config().use_slots = false;
+  }
+  SUBCASE("no replica keeps copies") {
+    tag(c, "n2", R"({"nofailover":true})");
+  }
+  CHECK(next_slot_plan(c).new_slots.released == std::vector<std::string>{"capture"});
+}
+
 TEST_CASE("decide: a primary publishes the slots of users, unless they need no copy") {
   auto c = primary_with({users_slot("pg_16400_sync_16385_7726376573239959775"),
                          users_slot("pg_sync_orders"),

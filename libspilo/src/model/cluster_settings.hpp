@@ -159,8 +159,8 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "slots that are neither copied nor dropped: a list of `{name, type, database, plugin}`"},
     {"manage_synchronized_standby_slots",
      "",
-     "[logical consumers](../replication.md#logical-slots) wait for the synchronous standbys; "
-     "needs PostgreSQL 17 or later. If not set, it is on while the cluster has a logical slot",
+     "[logical consumers](../replication.md#logical-slots) wait for the synchronous standbys. "
+     "If not set, it is on while the cluster has a logical slot",
      &DynamicConfig::manage_synchronized_standby_slots},
     {"standby_cluster",
      "",

@@ -79,6 +79,12 @@ inline bool holds_consumers(const DynamicConfig& config,
   return holds_consumers(config, major, !status.unlisted_slots.empty());
 }
 
+// Whether the server module lets a consumer get only the WAL that the standbys have confirmed.
+// Without a synchronous mode, a user may have made the consumer itself a synchronous standby.
+inline bool module_holds_consumers(const DynamicConfig& config) noexcept {
+  return config.synchronous_mode && config.manage_synchronized_standby_slots.value_or(true);
+}
+
 // Older minor versions refuse a missing slot in synchronized_standby_slots, and their parallel
 // queries then fail. `version` is as NodeView::server_version.
 constexpr bool accepts_missing_slots(int version) noexcept {

@@ -36,7 +36,16 @@ struct LogicalSlot {
   // A user has created the slot, and `slots` does not list it. The replicas copy it, but the agent
   // never creates, replaces or drops it on a primary.
   bool unlisted = false;
+  bool is_new = false;  // the server module holds its first data back: see NewSlotPlan
   bool operator==(const LogicalSlot&) const = default;
+};
+
+// What ends the wait of a new logical slot's first data.
+struct NewSlotPlan {
+  std::vector<std::string> released;  // these slots need no copy
+  std::vector<LogicalSlot> copied;    // these slots need a copy on each of the `replicas`
+  std::vector<std::string> replicas;  // each conn_url; empty: the slots go on waiting
+  bool operator==(const NewSlotPlan&) const = default;
 };
 
 struct SlotPlan {
@@ -49,6 +58,7 @@ struct SlotPlan {
   std::vector<std::string> retired;
   bool drop_retired = true;
   std::vector<std::string> unused;  // physical slots to drop even without `drop_others`
+  NewSlotPlan new_slots = {};
   bool operator==(const SlotPlan&) const = default;
 };
 

@@ -394,6 +394,7 @@ Async<void> PgController::perform(ha::Task task) {
 Async<void> PgController::sync_slots(SlotPlan plan, TimePoint deadline) {
   const auto self = impl_;
   co_await asio::this_coro::throw_if_cancelled(false);
+  self->new_slots.look_after(plan.new_slots);
   co_return co_await self->slots.sync(std::move(plan), deadline);
 }
 Async<void> PgController::set_sync_names(SyncNames names, TimePoint deadline) {

@@ -57,6 +57,7 @@
 #include "settings/pending_restart.hpp"
 #include "settings/settings.hpp"
 #include "site/giving_way.hpp"
+#include "slots/new_slots.hpp"
 #include "slots/slot_files.hpp"
 #include "slots/slot_loader.hpp"
 #include "slots/slots.hpp"
@@ -324,6 +325,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   TimelineMarks marks{context, timelines, writer};
   Slots slots{context};
   OtherServers others{context};
+  NewSlots new_slots{context, others};
   UpstreamLog upstream_log{context, others};
   KeptFiles kept_files{places, data, clock, log, tell};
   TlsFiles tls_files{context, configuration};

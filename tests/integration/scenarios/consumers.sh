@@ -249,6 +249,11 @@ scenario_own_slots() {
       gives "$1" count_slots "$node" "slot_name = 'capture'" || return 1
     done
   }
+  need "a first read" "$PG_BIN/psql" -XAtq "$(any_primary)" \
+    -c "select from pg_logical_slot_peek_changes('capture', null, 1)"
+  check "it has waited for the copies" all_have_capture 1
+  check "and has not timed out" eval '! grep -rq "a failover can lose" "$WORK"/*.log'
+  check "consumers wait for the standbys" gives on sql "$LEADER" "show spilo.hold_consumers"
   need "each node has the slot" soon all_have_capture 1
   need "the standbys vote" soon running_nodes_vote
   check "the replica has not restarted" gives "$server" postmaster "${STANDBYS[0]}"

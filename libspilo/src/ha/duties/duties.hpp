@@ -45,7 +45,7 @@ std::vector<LogicalSlot> unlisted_slots(const Situation& s);
 std::map<std::string, Lsn> logical_positions(const Situation& s, Lsn LogicalSlot::* position);
 // Returns the next value of ClusterStatus::lost_slots.
 std::map<std::string, TimelineId> lost_slots(const Situation& s);
-// Returns the logical slots of which this replica has no copy. It gets them when it starts.
+// Returns the logical slots of which this replica has no copy.
 std::vector<std::string> slots_to_copy(const Situation& s);
 // Whether PostgreSQL, and not the agent, keeps this replica's copies of the slots with the flag
 // `failover`.
@@ -57,6 +57,10 @@ void publish(Plan& plan);
 void note_published(Update& u, SessionId session, bool failed);
 // The store has lost what this node has published.
 void forget_published(Update& u);
+
+// ---- new_slots.cpp
+// Returns true if it has sent a plan to the server.
+bool release_new_slots(Plan& plan);
 
 // ---- slots.cpp
 // Returns how far the reader of each replication slot on the leader has got, by slot name. Under

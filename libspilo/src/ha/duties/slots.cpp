@@ -327,6 +327,7 @@ void keep_slots(Plan& plan) {
   warn_of_crowding(plan);
   // Without a leader the slots stay: the next leader decides which member streams from which.
   if (leader_of_slots(plan).empty() || plan.f.stop_requested) return;
+  if (release_new_slots(plan)) return;
   if (!plan.config.use_slots) return drop_slots_of_members(plan);
   auto next = physical_slot_plan(plan);
   const bool logical_due = plan_logical_slots(plan, next);

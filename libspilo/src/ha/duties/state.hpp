@@ -36,6 +36,7 @@ struct DutiesMemory {
   // ---- replication slots
   SlotPlan slots_planned;  // the last plan that was sent to the server
   TimePoint slots_at{};
+  TimePoint new_slots_at{};  // the observation for which release_new_slots() has last acted
   std::vector<LogicalSlot> unlisted_applied;  // the unlisted slots in the last Configure
   std::vector<std::string> slots_withheld;    // invalidated slots of which the agent has warned
   std::vector<std::string> slots_crowding;    // the agent has warned that these can fill the disk

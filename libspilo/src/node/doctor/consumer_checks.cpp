@@ -80,14 +80,15 @@ void check_consumers(Findings& out, const ClusterView& view, const NodeView& lea
   if (slots.empty()) return;
 
   const int major = leader.server_version / 10000;
+  if (major < 17 && leader.has_module && module_holds_consumers(config)) return;
   if (major < 17)
     return out.add(
         check::consumer_version,
-        fmt::format("PostgreSQL {} can't keep a logical consumer behind the standbys. "
+        fmt::format("PostgreSQL {} does not keep a logical consumer behind the standbys. "
                     "After a failover the consumer can have lost rows, and skip others.",
                     major),
-        "Upgrade to PostgreSQL 17 or later. Until then, compare the consumer's data with "
-        "the primary's after each failover.");
+        "Use a synchronous mode and the server module, and do not set "
+        "manage_synchronized_standby_slots to false.");
 
   if (const auto lacking = unawaited_slots(view, leader); !lacking.empty())
     out.add(check::consumer_ahead,

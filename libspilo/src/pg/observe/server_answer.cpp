@@ -13,6 +13,7 @@
 #include "model/spelling.hpp"
 #include "observe/observer.hpp"
 #include "pg/datadir/control_file.hpp"
+#include "slots/new_slots.hpp"
 #include "wal/log_end.hpp"
 
 namespace spilo::pg {
@@ -399,6 +400,7 @@ void Observer::take_slots(const Rows& rows, NodeView& view) {
          .restart = to_lsn((*logical)[6].scalar_text()),
          .two_phase = (*logical)[7].as_bool() == true,
          .failover = (*logical)[8].as_bool() == true});
+    view.logical_slots.back().is_new = is_new_slot(options_.data_dir, name);
     const auto text = [&](std::size_t at) {
       return (*logical)[at].is_string() ? *(*logical)[at].as_string() : std::string();
     };

@@ -289,6 +289,7 @@ void Configuration::add_consumer_parameters(Settings& used, const std::string& i
     drop_parameter(used, awaited_parameter);
     used.parameters.emplace_back(awaited_parameter, awaited_slots(used, sync_names_, version));
   }
+  if (module_holds_consumers(dynamic_)) used.parameters.emplace_back("spilo.hold_consumers", "on");
   admit_plugins(used, dynamic_, version, std::filesystem::path(config_dir_) / included);
 }
 
