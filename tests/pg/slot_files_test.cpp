@@ -200,6 +200,20 @@ TEST_CASE("slot files: a copy can decode changes from before a rewrite of the ca
                 "WHERE data LIKE 'table public.t: INSERT%'") == "2");
 }
 
+TEST_CASE("slot files: an invalidated copy refuses its consumer after a promotion") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  start_with_slot(a, b);
+  REQUIRE_OK(copy_slot(a, b));
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(pg::invalidate_logical_slots(b.options.data_dir));
+  REQUIRE_OK(b.perform(ha::TaskKind::start));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  CHECK(b.observe().logical_slots.at(0).lost);
+  CHECK(b.sql("SELECT FROM pg_logical_slot_get_changes('reader', NULL, NULL)").has_error());
+}
+
 TEST_CASE("slot files: a replica copies no slot whose reader is ahead of its WAL") {
   Bench bench;
   Node a(bench, "n1");

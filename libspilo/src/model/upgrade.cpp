@@ -6,6 +6,7 @@
 #include <array>
 
 #include "codec_fields.hpp"
+#include "logical_consumers.hpp"
 #include "model/json_parts.hpp"
 #include "replication_defaults.hpp"
 #include "zones.hpp"
@@ -322,6 +323,8 @@ std::string loss_of_rollback(const Record& record, const ClusterView& view) {
       record.from);
   if (view.config && view.config->synchronous_mode && view.config->synchronous_mode_strict)
     out += " In strict synchronous mode, commits wait until the first replica streams.";
+  if (view.config && !copied_slots(*view.config, view.status).empty())
+    out += "\nThe logical slots become invalid, and their consumers must be resynchronised.";
   return out;
 }
 

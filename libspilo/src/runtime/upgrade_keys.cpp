@@ -32,7 +32,8 @@ void change_to_new(Record& record, const ClusterView& view, dcs::Transaction& tr
 void rewind_positions(const Record& record,
                       Term term,
                       const ClusterView& view,
-                      dcs::Transaction& transaction) {
+                      dcs::Transaction& transaction,
+                      std::map<std::string, TimelineId> lost_slots = {}) {
   term.reserved =
       std::max({view.term.reserved, view.term.timeline, record.new_checkpoint.timeline});
   term.keeps_timeline = true;
@@ -41,6 +42,7 @@ void rewind_positions(const Record& record,
   status.optime = record.old_checkpoint.lsn;
   status.retain_slots = view.status.retain_slots;
   status.paused = view.status.paused;
+  status.lost_slots = std::move(lost_slots);
   transaction.put(keys::status, codec::dump_status(status));
   if (!view.history) return;
   auto history = *view.history;
@@ -79,7 +81,13 @@ void change_to_kept(Record& record, const ClusterView& view, dcs::Transaction& t
   term.timeline = record.old_checkpoint.timeline;
   term.lsn = term.end = Lsn{};
   term.lsn_timeline = term.end_timeline = TimelineId{};
-  rewind_positions(record, std::move(term), view, transaction);
+  // The kept member must not create a listed slot that it lacks: its consumer would skip commits.
+  auto lost_slots = view.status.lost_slots;
+  if (view.config)
+    for (const auto& slot : view.config->logical_slots)
+      if (view.status.slots.contains(slot.name))
+        lost_slots[slot.name] = record.new_checkpoint.timeline;
+  rewind_positions(record, std::move(term), view, transaction, std::move(lost_slots));
 }
 
 // Each change of the phase relies on the lock and its grant as they were read.

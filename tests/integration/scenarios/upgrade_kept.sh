@@ -15,6 +15,8 @@ scenario_upgrade_kept() {
   WAL_SEGMENT_MB=1 upgrade_cluster
   set_config '{"member_slots_ttl": 1}'
   writer_stop
+  sql "$OLD" "select from pg_create_logical_replication_slot('feed', 'test_decoding')"
+  need "the slot is copied" soon gives 1 count_slots "$OTHER" "slot_name = 'feed' and not temporary"
   upgrade_succeeds --keep "$OTHER" --force
   need "list shows the choice" soon is_kept "$OTHER"
   check "doctor shows it" doctor_names upgrade-open
@@ -30,6 +32,8 @@ scenario_upgrade_kept() {
   need "a rolling restart goes on without it" ctl_says 0 restart --rolling --force
   need "$REPLICA leads" soon leader_is "$REPLICA"
   need "the new version commits" shop "$REPLICA" -c "delete from orders; select pg_switch_wal()"
+  list_slot late test_decoding
+  need "the new version has a slot" soon gives 1 count_slots "$OLD" "slot_name = 'late'"
 
   mkdir "$WORK/$OTHER/data/system_identifiers"
   check "a failure on the kept member calls it off" ctl_says 4 upgrade --rollback --force
@@ -38,6 +42,11 @@ scenario_upgrade_kept() {
   rolls_back
   check "the command has named the loss" ctl_named "gives up every commit of PostgreSQL $TO"
   check "the kept member leads" leader_is "$OTHER"
+  check "list names the slot that it lacks" soon ctl_shows list 'lost the logical slots \[late'
+  check "no consumer can resume at a position of the new version" \
+    gives 0 count_slots "$OTHER" "slot_type = 'logical' and wal_status <> 'lost'"
+  sql "$OTHER" "select from pg_drop_replication_slot('feed')"
+  need "the listed slot is given up" ctl_says 0 edit-config --force -q -s slots=null
   rolls_back
   client_start
   is_whole "$FROM"

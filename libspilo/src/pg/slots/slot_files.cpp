@@ -44,12 +44,12 @@ T in_state(std::string_view state, std::size_t at) {
   if (state.size() >= at + sizeof value) std::memcpy(&value, state.data() + at, sizeof value);
   return value;
 }
-constexpr std::size_t database_at = 80;
+constexpr std::size_t database_at = 80, xmins_at = 88, restart_at = 96, invalidated_at = 104;
 bool is_logical(std::string_view state) {
   return in_state<std::uint32_t>(state, database_at) != 0;
 }
 Lsn restart_of(std::string_view state) {
-  return Lsn{in_state<std::uint64_t>(state, 96)};
+  return Lsn{in_state<std::uint64_t>(state, restart_at)};
 }
 
 // Since PostgreSQL 17 (version 5 of the file), a slot that was once copied by sync_replication_slots
@@ -58,11 +58,15 @@ constexpr std::size_t checksum_at = 4, version_at = 8, synced_at = 193;
 bool is_synced(std::string_view state) {
   return in_state<std::uint32_t>(state, version_at) == 5 && in_state<char>(state, synced_at) != 0;
 }
-void clear_synced_flag(std::string& state) {
-  if (!is_synced(state)) return;
-  state[synced_at] = 0;
+template <class T>
+void change_state(std::string& state, std::size_t at, T value) {
+  if (state.size() < at + sizeof value) return;
+  std::memcpy(state.data() + at, &value, sizeof value);
   const auto sum = crc32c(std::string_view(state).substr(version_at));
   std::memcpy(state.data() + checksum_at, &sum, sizeof sum);
+}
+void clear_synced_flag(std::string& state) {
+  if (is_synced(state)) change_state<char>(state, synced_at, 0);
 }
 
 // Since PostgreSQL 19, logical slots also work with wal_level=replica.
@@ -113,6 +117,30 @@ Result<void> write_mappings(const std::string& directory, const Rows& files) {
 
 std::uint32_t database_of(const SlotCopy& copy) {
   return in_state<std::uint32_t>(copy.state, database_at);
+}
+
+// PostgreSQL does the same to a slot whose WAL it removes. Before version 16 it notes the position
+// instead of the cause.
+Result<void> invalidate_logical_slots(const std::string& data_dir) {
+  constexpr std::uint32_t wal_removed = 1;
+  const auto names = names_in(data_dir + "/pg_replslot");
+  if (errno != 0) return file_error("list", data_dir + "/pg_replslot");
+  for (const auto& name : names) {
+    if (name.contains('.')) continue;  // not the name of a slot
+    auto state = read_file(state_path(data_dir, name));
+    if (state.has_error()) return state.error();
+    if (!is_logical(*state) || restart_of(*state) == Lsn{}) continue;
+    if (major_of_data(data_dir) >= 16)
+      change_state(*state, invalidated_at, wal_removed);
+    else
+      change_state(*state, invalidated_at, to_int(restart_of(*state)));
+    change_state<std::uint64_t>(*state, xmins_at, 0);
+    change_state<std::uint64_t>(*state, restart_at, 0);
+    clear_synced_flag(*state);
+    if (auto written = write_file(state_path(data_dir, name), *state, 0600); written.has_error())
+      return written;
+  }
+  return {};
 }
 
 Lsn with_saved_slots(const std::string& data_dir, Lsn oldest) {

@@ -27,6 +27,9 @@ struct SlotCopy {
 // Returns the OID of the slot's database.
 std::uint32_t database_of(const SlotCopy& copy);
 
+// Makes each logical slot refuse its consumer. The server must be down.
+Result<void> invalidate_logical_slots(const std::string& data_dir);
+
 // Returns `oldest`, or the earlier position from which a logical slot needs WAL after a crash.
 // Zero: the file of a slot can't be read.
 Lsn with_saved_slots(const std::string& data_dir, Lsn oldest);
