@@ -54,6 +54,7 @@ static void on_startup(void) {
   attach_lease();
   attach_rivals();
   attach_process_ids();
+  attach_wal_senders();
   LWLockRelease(AddinShmemInitLock);
 }
 
@@ -78,6 +79,7 @@ static int on_sender_message(char type, const char* body, size_t length) {
 static void on_login(Port* port, int status) {
   if (previous.login) previous.login(port, status);
   if (!am_walsender || status != STATUS_OK) return;
+  admit_wal_sender(port->application_name);
   if (am_db_walsender) methods.putmessage = on_sender_message;
 }
 

@@ -179,6 +179,11 @@ extern void await_stream_message(char type, const char* body, size_t length);
 extern void await_slot_snapshot(char type);
 extern void await_sql_decoding(void);
 
+// ---- wal_senders.c
+extern void attach_wal_senders(void);
+// Refuses a replication connection that would take the place of a member.
+extern void admit_wal_sender(const char* application);
+
 // ---- session.c; session.h has the rest
 extern void session_init(void);
 

@@ -233,6 +233,14 @@ scenario_consumer_cases() {
   end_cluster
 }
 
+# Each psql keeps its replication connection while it runs the next one.
+refuses_seventh_client() {
+  local client
+  client="'$PG_BIN/psql' -X '$(any_primary) replication=database' -f '$WORK/nested.sql'"
+  echo "\\! $client" >"$WORK/nested.sql"
+  [[ $(sh -c "$client" 2>&1) == *"can have 6 of the 10"* ]]
+}
+
 # Slots that users create, and that the configuration never lists.
 scenario_own_slots() {
   local node server create="select from pg_create_logical_replication_slot"
@@ -260,6 +268,8 @@ scenario_own_slots() {
   check "a replica has no other copy" gives 1 count_slots "${STANDBYS[0]}" "slot_type = 'logical'"
   check "it sends feedback" gives on sql "${STANDBYS[0]}" "show hot_standby_feedback"
   check "the primary has kept Barman's slot" gives 1 count_slots "$LEADER" "slot_name = 'barman'"
+
+  check "the module knows the members" refuses_seventh_client
 
   sql "$LEADER" "create table before_switchover as select 1"
   switch_over 0
