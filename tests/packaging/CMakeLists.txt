@@ -40,4 +40,12 @@ if(NOT SPILO_SANITIZE)
   set_tests_properties(packaging_components packaging_find_package packaging_pkg_config packaging_front packaging_third_party_store
                        packaging_documented PROPERTIES FIXTURES_REQUIRED packaging_prefix)
   set_tests_properties(packaging_documented PROPERTIES ENVIRONMENT RELEASE=05f38def)
+  # The programs of the later releases. All of these tests build in one directory.
+  foreach(commit 307807c3)
+    add_test(NAME packaging_documented_${commit} COMMAND
+      ${CMAKE_CURRENT_SOURCE_DIR}/packaging_test.sh documented ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER})
+    set_tests_properties(packaging_documented_${commit} PROPERTIES
+      LABELS Packaging TIMEOUT 900 RESOURCE_LOCK computing FIXTURES_REQUIRED packaging_prefix ENVIRONMENT RELEASE=${commit})
+    spilo_long(packaging_documented_${commit})
+  endforeach()
 endif()

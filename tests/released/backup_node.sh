@@ -16,6 +16,7 @@ create_backup_node() {
 start_backup_node() {
   (become setpriv --pdeathsig TERM "$BIN/spilo-backup" -c "$WORK/n1.yml" run \
     >>"$WORK/n1.log" 2>&1 </dev/null) &
+  backup_service=$!
   disown $!
   node_start n1
   need "n1 leads" soon leader_is n1

@@ -58,4 +58,5 @@ need "the agent's files" cp "$WORK/n1/data"/{spilo.cluster.json,spilo.fence,spil
 
 "$here/record_files.sh" "$@" || exit
 "$here/record_backups.sh" "$@" || exit
+"$here/record_module.sh" "$@" || exit
 find "$out" -type f -exec chmod 644 {} +

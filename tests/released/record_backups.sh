@@ -29,4 +29,7 @@ sql n1 "select now()" >"$WORK/time"
 add_orders
 need "the WAL is archived" backup_on n1 pgbackrest check
 
+# The service would change the repository while tar reads it.
+kill "$backup_service"
+need "the service ends" soon gone "$backup_service"
 tar -c -C "$WORK" --owner=0 --group=0 --numeric-owner repository time | xz -9 >"$out/backups.tar.xz"

@@ -12,6 +12,7 @@
 #include "model/upgrade.hpp"
 #include "pg/controller.hpp"
 #include "runtime/cluster_store.hpp"
+#include "runtime/event_store.hpp"
 #include "settings/accepted_files.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "sqlite/src/sqlite_store.hpp"
@@ -82,6 +83,7 @@ TEST_CASE_FIXTURE(StoredData, "released: each field of the store's keys is read"
 
   std::map<std::string, std::string> written = {
       {"config", json::dump(view.config->document)},
+      {"events", events::list_in(snapshot).dump()},
       {"failover", codec::dump_failover(view.failover)},
       {"failsafe", codec::dump_failsafe(view.failsafe.value())},
       {"history", codec::dump_history(view.history.value())},

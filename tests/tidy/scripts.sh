@@ -32,7 +32,7 @@ trap 'rm -rf "$cache"' EXIT
 while read -r directory; do
   # Some scripts import a library without types. A comment there tells mypy to ignore this error. Newer versions of mypy have another name for the
   # error, and would report such a comment as unused.
-  MYPYPATH=libspilo/python:tests/router mypy --strict --no-warn-unused-ignores --no-error-summary --cache-dir="$cache" "$directory"/*.py || bad=1
+  MYPYPATH=libspilo/python:tests/router:tests/module mypy --strict --no-warn-unused-ignores --no-error-summary --cache-dir="$cache" "$directory"/*.py || bad=1
 done < <(dirname "${python[@]}" | sort -u)
 
 mapfile -t node < <(find examples tests -name '*.js' | sort)

@@ -8,12 +8,13 @@ function(spilo_upgrade_test name script argument commit cost)
 endfunction()
 
 # Upgrades a cluster of a release to this build.
-foreach(commit fb188440 b4a4e7db c28971da 05f38def)
+foreach(commit fb188440 b4a4e7db c28971da 05f38def 307807c3)
   foreach(store etcd sqlite)
     spilo_upgrade_test(upgrade_${store}_${commit} upgrade_test.sh ${store} ${commit} 300)
   endforeach()
 endforeach()
 
-# Failovers of a cluster in which one node has an agent of the oldest release that may run beside this one, or Patroni.
+# Failovers of a cluster in which one node has an agent of a release that may run beside this one, or Patroni.
 spilo_upgrade_test(upgrade_mixed_05f38def mixed_test.sh fenced 05f38def 100)
+spilo_upgrade_test(upgrade_mixed_307807c3 mixed_test.sh fenced 307807c3 100)
 spilo_upgrade_test(upgrade_mixed_patroni mixed_test.sh patroni "" 100)

@@ -20,8 +20,10 @@ if [ -z "${SPILO_RELEASED_BIN:-}" ] && [ ! -d "$bin" ]; then
   trap 'rm -rf "$work"' EXIT
   git -C "$source" archive "$commit" | tar -x -C "$work"
   echo "building the release $commit" >&2
+  # The releases from before CMake 4 need Debian's own compiler.
+  grep -q '^cmake_minimum_required(VERSION 4' "$work/CMakeLists.txt" || export CC=/usr/bin/gcc CXX=/usr/bin/g++
   {
-    CC=/usr/bin/gcc CXX=/usr/bin/g++ cmake -S "$work" --preset default -DCMAKE_BUILD_TYPE=Debug -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DSPILO_BUILD_TESTS=OFF &&
+    cmake -S "$work" --preset default -DCMAKE_BUILD_TYPE=Debug -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DSPILO_BUILD_TESTS=OFF &&
       cmake --build "$work/build" -j2 --target spilod spiloctl "${further[@]//-/_}"
   } >"$work/log" 2>&1 || { tail -n 40 "$work/log" >&2; exit 1; }
   chmod -R a+rX "$work/build/bin"
