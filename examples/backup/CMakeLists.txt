@@ -1,6 +1,6 @@
 # spilo-backup makes and restores the backups of a node that spilod runs. The container image does this with the same code, from ../common.
 add_library(spilo_backup_core STATIC backup_contents.cpp cluster_keys.cpp commands.cpp data_checks.cpp launchers.cpp node_backups.cpp recovery.cpp
-  rehearsal.cpp scratch.cpp second_cluster.cpp service.cpp target.cpp verify.cpp verify_schedule.cpp wal_prefetch.cpp whole_cluster.cpp)
+  recovery_libraries.cpp rehearsal.cpp scratch.cpp second_cluster.cpp service.cpp target.cpp verify.cpp verify_schedule.cpp wal_prefetch.cpp whole_cluster.cpp)
 target_include_directories(spilo_backup_core PRIVATE ${PROJECT_SOURCE_DIR}/libspilo/src/pg)
 target_link_libraries(spilo_backup_core PUBLIC spilo_examples_common
   PRIVATE spilo_control spilo_open_store spilo_guard spilo_pg spilo_runtime spilo_warnings spilo_sanitizers)

@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "common/backup/repository_id.hpp"
+#include "common/backup/repository_use.hpp"
 #include "common/backup/settings.hpp"
 #include "common/backup/tools.hpp"
 #include "common/backup/wal.hpp"
@@ -334,6 +335,27 @@ bool Recovery::raise_limits() {
   return limits_ != before;
 }
 
+// The repository's notes can be some seconds late, and earlier releases have written none.
+std::vector<spilo::json::Value> Recovery::parameters_of_cluster() const {
+  auto out = noted_libraries(options_.config, plan_.archive);
+  for (const auto& settings :
+       {saved_cluster_settings(node_.plan.server.data_dir), node_.config.document})
+    if (const auto* parameters = settings.find_path("postgresql.parameters"))
+      out.push_back(*parameters);
+  return out;
+}
+
+bool Recovery::adapt_libraries(const std::string& cause) {
+  const auto of_backup = [&](const char* parameter) {
+    auto command = server_command();
+    command.insert(command.end(), {"-C", parameter});
+    const auto shown = run(command, 1min);
+    if (!shown.ok()) fail("the backup's {} can't be read: {}", parameter, shown.words());
+    return shown.last_line();
+  };
+  return libraries_.adapt(cause, {of_backup, [&] { return parameters_of_cluster(); }});
+}
+
 Words Recovery::server_command() const {
   Words out{
       program("postgres"),
@@ -356,6 +378,7 @@ Words Recovery::server_command() const {
   for (const auto& [name, value] : limits_) out.push_back(fmt::format("--{}={}", name, value));
   if (std::stoi(plan_.route.backup.version) >= 18)
     out.emplace_back("--max_active_replication_origins=4096");
+  for (auto& word : libraries_.arguments()) out.push_back(std::move(word));
   return out;
 }
 
@@ -388,8 +411,11 @@ void Recovery::wait_for_promotion() {
     const bool ended = wait_for(server_, replay_pace).has_value();
     log.show_problems();
     if (ended) {
-      if (!raise_limits()) break;
-      fmt::print("the primary has raised a parameter; the recovery continues with its value\n");
+      server_ = 0;
+      if (raise_limits())
+        fmt::print("the primary has raised a parameter; the recovery continues with its value\n");
+      else if (!adapt_libraries(log.cause()))
+        break;
       // The server removes this file before it takes the locks of the prepared transactions.
       write_or_throw(data_dir() + "/recovery.signal", "");
       start_server();
@@ -399,8 +425,8 @@ void Recovery::wait_for_promotion() {
     if (file && file->pid == server_ && file->status == "ready") return;
     watch();
   }
-  server_ = 0;
-  fail("the recovery failed: {}. {}", log.cause(), advice());
+  const auto cure = libraries_.advice(log.cause());
+  fail("the recovery failed: {}. {}", log.cause(), cure.empty() ? advice() : cure);
 }
 
 // DROP DATABASE first marks its database as invalid, and other sessions commit until it ends. An
@@ -458,6 +484,11 @@ std::string Recovery::replay() {
   fmt::print("replaying the WAL; PostgreSQL's log is {}\n", log_file());
   wait_for_promotion();
   prefetch_.reset();
+  // The restored cluster gets the backup's configuration if no newer one is left. Only a copy may
+  // run without a library such as pgaudit.
+  if (auto saved = saved_cluster_settings(data_dir());
+      saved.is_object() && libraries_.apply_to(saved, use_ == Use::in_place))
+    write_or_throw(saved_settings_file(data_dir()), spilo::json::dump(saved));
 
   const auto begun = ask("SELECT pg_walfile_name(pg_current_wal_lsn())").substr(0, 8);
   const auto forks = parse_forks(read_text(fmt::format("{}/pg_wal/{}.history", data_dir(), begun)));

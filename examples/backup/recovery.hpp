@@ -7,9 +7,11 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "backup/backup_contents.hpp"
 #include "backup/node_backups.hpp"
+#include "backup/recovery_libraries.hpp"
 #include "backup/target.hpp"
 #include "backup/wal_prefetch.hpp"
 #include "config/node_options.hpp"
@@ -67,6 +69,8 @@ class Recovery {
   void prepare_server();
   Words server_command() const;
   bool raise_limits();
+  bool adapt_libraries(const std::string& cause);
+  std::vector<spilo::json::Value> parameters_of_cluster() const;
   void start_server();
   void wait_for_promotion();
   void check_invalid_databases();
@@ -84,6 +88,7 @@ class Recovery {
   std::set<std::string> left_out_;       // the OIDs of the databases that have empty files
   std::map<std::string, int> limits_;    // parameters that must be as high as on the primary
   std::optional<WalPrefetch> prefetch_;  // from the copy to the promotion
+  RecoveryLibraries libraries_;
   std::string bin_dir_;
   pid_t server_ = 0;
   pid_t tool_ = 0;

@@ -157,6 +157,7 @@ bool inherits(const SecondCluster& second, std::string_view name) {
   if (second.upgrade_to == 0)
     return starts_with_any(name,
                            {"shared_preload_libraries",
+                            "dynamic_library_path",
                             "max_prepared_transactions",
                             "max_locks_per_transaction",
                             "max_connections",

@@ -147,6 +147,7 @@ spilo::Result<Archive> list_archive(const std::string& config,
     if (file.ends_with(".history")) out.histories[timeline_of(file)] = {time, {}, whole_path, id};
     if (file.starts_with(contested_prefix))
       out.contested.insert(timeline_of(file.substr(contested_prefix.size())));
+    if (file.starts_with(libraries_prefix)) out.library_notes.push_back(whole_path);
     if (name.ends_with(".partial")) out.partial.insert(name.substr(0, name.find('.')));
     if (!is_segment(name)) continue;
     out.segments.insert(name);

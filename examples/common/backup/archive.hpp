@@ -39,10 +39,12 @@ struct Archive {
   std::set<Timeline> contested;  // see note_contested_timeline()
   // The path of the first history file for each Backup::data_id, also for those of other versions.
   std::map<std::int64_t, std::string> first_histories;
+  std::vector<std::string> library_notes;  // their paths; see note_libraries()
 };
 
 // Begins the name of a file that ends with a timeline.
 inline constexpr std::string_view contested_prefix = "contested-";
+inline constexpr std::string_view libraries_prefix = "libraries-";
 
 // Returns the timeline with which the name of a segment or of a history file begins, or 0.
 Timeline timeline_of(std::string_view name);

@@ -75,7 +75,7 @@ class Keeper {
       if (job_) follow_job(state);
       if (state) {
         const bool fresh = repository_.update(*state, job_.has_value());
-        if (state->primary && repository_.is_usable()) note_use();
+        if (state->primary && repository_.is_usable()) note_use(*state);
         if (!job_ && repository_.is_usable()) start_job(*state, fresh);
       }
       report(state);
@@ -108,9 +108,18 @@ class Keeper {
     expired_with_.reset();
   }
 
-  void note_use() {
+  void note_use(const ServerState& state) {
+    // A new repository and the archive of an upgrade need the note, too.
+    const auto libraries =
+        saved_repository_id(server_.data_dir) + repository_.catalog().archive + state.libraries;
+    if (std::exchange(libraries_, libraries) != libraries) {
+      has_noted_libraries_ = state.libraries.empty();
+      note_use_at_ = {};
+    }
+
     if (Clock::now() < note_use_at_) return;
     note_use_at_ = Clock::now() + repository_use_pace;
+    if (!has_noted_libraries_) has_noted_libraries_ = note_libraries(plan_, state.libraries);
     note_repository_use(plan_);
   }
 
@@ -326,6 +335,8 @@ class Keeper {
   Clock::time_point data_since_{};  // when the server has first shown this identifier
 
   Clock::time_point note_use_at_{};
+  std::string libraries_;
+  bool has_noted_libraries_ = false;
   std::optional<RepositoryJob> job_;
 
   Clock::time_point backup_at_{};  // the earliest time for the next attempt

@@ -5,6 +5,7 @@
 
 #include <cstdlib>
 #include <ctime>
+#include <functional>
 #include <utility>
 
 #include "common/backup/repository_id.hpp"
@@ -19,11 +20,11 @@ using namespace std::chrono_literals;
 
 constexpr const char* use_file = "/in-use";  // has the seconds since 1970, and the leader's name
 
-void put_beside_wal(const Server& server, const std::string& name, const std::string& text) {
+bool put_beside_wal(const Server& server, const std::string& name, const std::string& text) {
   const auto config = own_conf(server.run_dir);
   const auto file = server.run_dir + name;
-  if (archiving_obstacle(config, server.data_dir).empty() && write_private(file, text))
-    run(pgbackrest(config, {"--no-archive-async", "archive-push", file}), 10s);
+  return archiving_obstacle(config, server.data_dir).empty() && write_private(file, text) &&
+         run(pgbackrest(config, {"--no-archive-async", "archive-push", file}), 10s).ok();
 }
 
 }  // namespace
@@ -36,6 +37,23 @@ void note_repository_use(const Backups& plan) {
 void note_contested_timeline(const Backups& plan, Timeline timeline) {
   put_beside_wal(
       plan.server, fmt::format("/{}{:08X}", contested_prefix, timeline), plan.server.name + "\n");
+}
+
+bool note_libraries(const Backups& plan, const std::string& parameters) {
+  const auto name = fmt::format("/{}{:x}", libraries_prefix, std::hash<std::string>()(parameters));
+  return put_beside_wal(plan.server, name, parameters + "\n");
+}
+
+std::vector<spilo::json::Value> noted_libraries(const std::string& config, const Archive& archive) {
+  std::vector<spilo::json::Value> out;
+  for (const auto& path : archive.library_notes) {
+    const auto got = run(pgbackrest(config, {"repo-get", path}), 2min);
+    if (auto parameters = spilo::json::parse(got.last_line()); got.ok() && parameters)
+      out.push_back(std::move(*parameters));
+    else
+      fmt::print(stderr, "warning: {} can't be read: {}\n", path, got.words());
+  }
+  return out;
 }
 
 RepositoryUse::RepositoryUse(std::string config, const std::string& archive, std::string address)

@@ -1,13 +1,16 @@
-// Tells whether a running cluster uses a repository. A restored cluster has the identifiers of its
-// source, and a drill has a store of its own, so only the repository can tell. The leader rewrites a
-// small file beside its WAL.
+// Tells a restore how a cluster uses its repository. The leader writes small files beside its WAL.
+//
+// One of them shows that the cluster runs. A restored cluster has the identifiers of its source, and
+// a drill has a store of its own, so only the repository can tell that.
 #pragma once
 
 #include <chrono>
 #include <string>
+#include <vector>
 
 #include "common/backup/archive.hpp"
 #include "common/backup/plan.hpp"
+#include "spilo/core/json.hpp"
 
 namespace appliance {
 
@@ -19,6 +22,11 @@ void note_repository_use(const Backups& plan);
 // Records that another cluster has begun `timeline`, as a drill does while this cluster is down. A
 // restore then follows that timeline only if the operator names it.
 void note_contested_timeline(const Backups& plan, Timeline timeline);
+
+// Records ServerState::libraries, because the replay of WAL can need a library that no backup names.
+// Each value has a file of its own. Returns false after a failure.
+bool note_libraries(const Backups& plan, const std::string& parameters);
+std::vector<spilo::json::Value> noted_libraries(const std::string& config, const Archive& archive);
 
 // For a restored cluster that will archive into the repository of its source. Its functions throw
 // std::runtime_error.

@@ -18,6 +18,8 @@ struct ServerState {
   std::optional<std::int64_t> archived;  // when the last WAL was archived
   bool gives_copy = false;               // a replica is being copied from this server
   bool archives = true;                  // a change of archive_mode needs a restart
+  // shared_preload_libraries and dynamic_library_path as a JSON object; empty: nothing is preloaded
+  std::string libraries;
 };
 
 // The detail of an error is the answer of psql.

@@ -1,6 +1,7 @@
 // The private headers that products may use for what agents and products must read in the same way.
 #pragma once
 
+#include "core/comma_list.hpp"
 #include "model/etcd_version.hpp"
 #include "model/replication_defaults.hpp"
 #include "model/session_timeouts.hpp"

@@ -54,6 +54,42 @@ a_copy_runs_no_job() {
   need "it is discarded" backup_on n1 discard "$WORK/second"
 }
 
+has_noted() { grep -qrF --include='libraries-*' "$1" "$WORK/repository"; }
+
+# The backup's library is uninstalled, and a later one writes WAL records of its own. The drill has
+# neither the cluster's store nor its data, so only the repository knows that library.
+a_later_extension_is_loaded() {
+  local library
+  library=${EXTENSIONS:-}/own_wal_$(<"$WORK/n1/data/PG_VERSION").so
+  [ -e "$library" ] || { say "skipped: this step needs PostgreSQL 15 and its headers"; return; }
+  install -m 644 "$library" "$WORK/former.so"
+  install -m 644 "$library" "$WORK/later.so"
+  restart_n1_with shared_preload_libraries "$WORK/former.so"
+  need "a backup" backup_on n1 now --type incr
+  restart_n1_with shared_preload_libraries "$WORK/later.so"
+  need "n2 restarts" soon eval "ctl restart --force demo n2 &&
+    gives $WORK/later.so sql n2 'show shared_preload_libraries'"
+  sql n1 "create function own_record() returns void language c as '$WORK/later.so'"
+  sql n1 "select own_record()"
+  archived_row n1 7
+  need "the repository names the library" soon has_noted later.so
+
+  rm "$WORK/former.so"
+  mv "$WORK"/later.{so,away}
+  check "a restore names the library that it needs" \
+    backup_refuses "later.so on this machine. Before" \
+    drill restore --port "$SECOND_PORT" "$WORK/second"
+  need "that attempt is discarded" backup_on drill discard "$WORK/second"
+  mv "$WORK"/later.{away,so}
+  need "a restore with it" backup_on drill restore --port "$SECOND_PORT" "$WORK/second"
+  check "has the later commits" gives 7 second_sql "$ALL_NUMBERS"
+  check "and loads it" gives "$WORK/later.so" second_sql "show shared_preload_libraries"
+  need "it is discarded" backup_on drill discard "$WORK/second"
+  sql n1 "truncate numbers"
+  need "a backup with that library" backup_on n1 now --type incr
+  need "its last second is over" soon eval '! has_backups ".stop + 1 >= now"'
+}
+
 has_partial_segment() { [ -n "$(find "$WORK/repository" -name '*.partial-*' ! -name '*.tmp')" ]; }
 
 # Both machines are lost before the new leader has archived a segment of its own.
@@ -115,6 +151,7 @@ scenario_restore_hazards() {
   a_copy_runs_no_job
   a_raised_parameter_is_followed
   a_good_backup_is_verified
+  a_later_extension_is_loaded
   commits_before_a_failover_come_back
   kill "${BACKUP_SERVICE[@]}"
 }
