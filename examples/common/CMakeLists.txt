@@ -5,7 +5,7 @@
 #   system/    files, processes, schedules and the machine's resources
 add_library(spilo_examples_common STATIC
   backup/keeper/replica_backups.cpp backup/keeper/reporter.cpp backup/keeper/repository_watch.cpp backup/keeper/server_problems.cpp
-  backup/background.cpp backup/inspection.cpp backup/repository_id.cpp backup/repository_use.cpp backup/server_state.cpp
+  backup/background.cpp backup/inherited_wal.cpp backup/inspection.cpp backup/repository_id.cpp backup/repository_use.cpp backup/server_state.cpp
   backup/backup_keeper.cpp backup/catalog.cpp backup/plan.cpp backup/repository.cpp backup/restore.cpp backup/settings.cpp
   backup/archive.cpp backup/last_commit.cpp backup/tool_options.cpp backup/tools.cpp backup/wal.cpp backup/wal_records.cpp
   postgres/data_directory.cpp postgres/sizing.cpp postgres/tls.cpp

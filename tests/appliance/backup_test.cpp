@@ -336,18 +336,18 @@ TEST_CASE("appliance: the WAL of earlier leaders that a restore needs") {
       {"000000010000000000000002", "", ""},
       {"000000010000000000000002",
        "1\t0/5000100\tno recovery target specified\n",
-       "000000010000000000000004\n"},
+       "000000010000000000000002\n000000010000000000000003\n000000010000000000000004\n"},
       {"000000010000000000000002",
        "1\t0/5000000\tat the beginning of a segment\n",
-       "000000010000000000000004\n"},
-      {"000000010000000000000002", "1\t1/100\tx\n", "0000000100000000000000FF\n"},
+       "000000010000000000000002\n000000010000000000000003\n000000010000000000000004\n"},
+      {"0000000100000000000000FF", "1\t1/100\tx\n", "0000000100000000000000FF\n"},
       // The leader changed in the same WAL segment in which the backup had begun. So the earlier
       // leader completed no segment after the beginning of the backup.
       {"000000010000000000000005", "1\t0/5000100\tx\n", ""},
       {"000000020000000000000005", "1\t0/5000100\tx\n", ""},
-      {"000000010000000000000002",
-       "1\t0/5000100\tx\n\n2\t0/5000900\tx\n3\t0/9000000\tx\n",
-       "000000010000000000000004\n000000030000000000000008\n"},
+      {"000000010000000000000004",
+       "1\t0/5000100\tx\n\n2\t0/5000900\tx\n3\t0/7000000\tx\n",
+       "000000010000000000000004\n000000030000000000000005\n000000030000000000000006\n"},
       {"", "1\t0/5000100\tx\n", ""},
       {"000000010000000000000002", "no history\n1 x\n", ""},
   };
@@ -356,7 +356,7 @@ TEST_CASE("appliance: the WAL of earlier leaders that a restore needs") {
     CAPTURE(row.history);
     Backup backup;
     backup.first_wal = row.first;
-    CHECK(joined(last_wal_of_leaders(backup, row.history, 16 << 20)) == row.needed);
+    CHECK(joined(wal_of_earlier_leaders(backup, row.history, 16 << 20)) == row.needed);
   }
 }
 

@@ -70,8 +70,12 @@ start_node w2 10.77.0.32 SCOPE=wal
 until_true 90 row w1 w2 "$voter"
 chmod 500 "$BACKUPS"/wal/archive/main/*/ "$BACKUPS"/wal/archive/main/*/*/
 query w1 "CREATE TABLE changes AS SELECT 1 AS id"
-position=$(query w1 "SELECT pg_switch_wal()")
-until_true 90 answers w2 "SELECT pg_last_wal_replay_lsn() >= '$position'" t
+lost=$(query w1 "SELECT pg_walfile_name(pg_switch_wal())")
+query w1 "INSERT INTO changes VALUES (2)"
+query w1 "SELECT pg_switch_wal()" >/dev/null
+query w1 "INSERT INTO changes VALUES (3)"
+until_true 90 answers w2 "SELECT count(*) FROM changes" 3
+query w2 "COPY (SELECT WHERE false) TO PROGRAM 'rm pg_wal/$lost'" # so w2 can archive only the second segment
 kill_container w1
 until_true 90 row w2 w2 'Leader.*running'
 chmod -R u+w "$BACKUPS/wal/archive"
@@ -178,5 +182,5 @@ start_node x2 10.77.0.18 NAMESPACE=other WAL_BUCKET_SCOPE_PREFIX= WALE_BACKUP_TH
 until_true 90 row x1 x2 "$voter"
 
 say "the successor of the lost leader has made a new backup"
-until_true 240 logged w2 'is missing in /backups/wal.*an earlier leader was lost'
+until_true 240 logged w2 "$lost is missing in /backups/wal.*an earlier leader was lost"
 until_true 90 logged w2 'the incremental backup is complete'

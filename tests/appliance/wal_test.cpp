@@ -4,11 +4,13 @@
 
 #include <doctest/doctest.h>
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 #include <filesystem>
 #include <fstream>
+#include <set>
 #include <sstream>
 #include <string>
 
@@ -71,12 +73,11 @@ class FakeRepository {
     return get_walg_wal({directory + "/variables", segment, "target", ""}, limits);
   }
 
-  // Archives the WAL file `segment`.
-  int put() const {
+  int put(const std::string& name = segment) const {
     WalLimits limits;
-    limits.retry = 1ms;
+    limits.retry = limits.former_leader = 1ms;
     limits.preparation = attempts;
-    return put_wal(directory + "/conf", directory + "/pg_wal/" + segment, limits);
+    return put_wal(directory + "/conf", directory + "/pg_wal/" + name, limits);
   }
 
   std::string directory;
@@ -231,6 +232,55 @@ TEST_CASE("appliance: an upgraded cluster waits for its stanza, and another clus
   REQUIRE(write_private(repository.directory + "/PG_VERSION", "17\n"));
   CHECK(repository.put() == 0);
   CHECK(repository.questions() == 3);
+}
+
+TEST_CASE("appliance: a promoted server archives the inherited WAL that a repository lacks") {
+  namespace fs = std::filesystem;
+  const FakeRepository repository;
+  const auto wal = repository.directory + "/pg_wal/";
+  constexpr std::uint64_t size = 1 << 20;
+  const auto receive = [&](Timeline timeline, std::uint64_t number, std::uint64_t content) {
+    const std::uint64_t header[] = {0, content * size, 0, 0, size};
+    const auto name = name_of_segment(timeline, number, size);
+    std::ofstream(wal + name).write(reinterpret_cast<const char*>(header), sizeof header);
+    repository.touch("pg_wal/archive_status/" + name + ".done");
+  };
+  const auto waiting = [&] {  // each segment as TIMELINE/NUMBER
+    std::set<std::string> names;
+    for (const auto& entry : fs::directory_iterator(wal + "archive_status"))
+      if (const auto name = entry.path().stem().string(); entry.path().extension() == ".ready")
+        names.insert(is_segment(name) ? name.substr(7, 1) + "/" + name.back() : name.substr(7));
+    return fmt::format("{}", fmt::join(names, " "));
+  };
+  fs::create_directory(wal + "archive_status");
+  for (const unsigned number : {1U, 2U, 3U, 5U}) receive(1, number, number);
+  receive(1, 4, 0);  // a recycled file
+  for (const unsigned number : {5U, 6U}) receive(2, number, number);
+  const std::string history = "00000003.history";
+  std::ofstream(wal + history) << "1\t0/500100\tx\n2\t0/600100\tx\n";
+  repository.touch("pg_wal/00000002.history");
+  repository.touch("pg_wal/archive_status/" + history + ".ready");
+  repository.touch("postmaster.pid");
+
+  repository.answers("exit 49");
+  CHECK(repository.put(history) == 49);
+  CHECK(waiting() == "1/1 1/2 1/3 2.history 2/5 3.history");
+
+  // The only backup begins in segment 2. The second repository lacks segment 3.
+  REQUIRE(write_private(repository.directory + "/conf", "[global]\nrepo2-path=/far\n"));
+  repository.answers(R"(case $* in
+    *info) echo '[{"status": {"code": 0}, "db": [{"id": 1}], "archive": [{"id": "15-1"}],' \
+      '"backup": [{"archive": {"start": "000000010000000000000002"}}]}]' ;;
+    *repo=1*repo-ls*0100000000) printf '%s-a.zst\n' 000000010000000000000002 000000010000000000000003 ;;
+    *repo-ls*0100000000) printf '%s\n' 000000010000000000000002-a.zst 000000010000000000000003-a.tmp ;;
+    *archive-push*.history*) ;;
+    *archive-push*) exit 45
+    esac)");
+  CHECK(repository.put(history) == 0);
+  CHECK(waiting() == "1/3 2.history 2/5 3.history");
+  // Other content under its name stops the archiving only for the server's own WAL.
+  CHECK(repository.put(name_of_segment(1, 3, size)) == 0);
+  CHECK(repository.put(name_of_segment(3, 6, size)) == 45);
 }
 
 TEST_CASE("spilo-backup: a recovery takes only the complete prefetched segments up to its end") {

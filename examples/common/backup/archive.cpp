@@ -185,6 +185,27 @@ spilo::Result<std::vector<Fork>> read_forks(const std::string& config, const std
   return parse_forks(got.output);
 }
 
+spilo::Result<std::vector<std::string>> missing_in_archive(const std::string& config,
+                                                           const std::string& directory,
+                                                           std::vector<std::string> names,
+                                                           int repository) {
+  std::set<std::string> paths, found;
+  for (const auto& name : names)
+    paths.insert(fmt::format(
+        "archive/{}/{}{}", stanza, directory, is_segment(name) ? "/" + name.substr(0, 16) : ""));
+  for (const auto& path : paths) {
+    const auto listed =
+        run(pgbackrest(config, {fmt::format("--repo={}", repository), "repo-ls", path}), 1min);
+    if (!listed.ok()) return archive_error("the WAL archive can't be listed: " + listed.words());
+    std::istringstream files(listed.output);
+    for (std::string file; std::getline(files, file);)
+      if (!file.ends_with(".tmp")) found.insert(file.substr(0, file.find('-')));
+  }
+
+  std::erase_if(names, [&](const std::string& name) { return found.contains(name); });
+  return names;
+}
+
 std::string last_segment(const Archive& archive, Timeline timeline) {
   auto next = archive.segments.lower_bound(fmt::format("{:08X}G", timeline));
   return next != archive.segments.begin() && timeline_of(*--next) == timeline ? *next : "";

@@ -65,6 +65,13 @@ spilo::Result<Archive> read_archive(const std::string& config,
                                     Timeline wanted = 0);
 spilo::Result<std::vector<Fork>> read_forks(const std::string& config, const std::string& path);
 
+// Returns those of the segments and history files in `names` that a repository lacks. `directory` is
+// Catalog::archive. Unlike list_archive(), this function lists only the directories of these files.
+spilo::Result<std::vector<std::string>> missing_in_archive(const std::string& config,
+                                                           const std::string& directory,
+                                                           std::vector<std::string> names,
+                                                           int repository = 1);
+
 // Returns the newest segment of this timeline, or an empty text.
 std::string last_segment(const Archive& archive, Timeline timeline);
 

@@ -223,18 +223,17 @@ bool first_backup_waits(const Catalog& catalog, std::chrono::seconds leads_for, 
   return catalog.backups.empty() && leads_for < (gives_copy ? 60s : 5s);
 }
 
-std::vector<std::string> last_wal_of_leaders(const Backup& backup,
-                                             std::string_view history,
-                                             std::uint64_t segment_size) {
+std::vector<std::string> wal_of_earlier_leaders(const Backup& backup,
+                                                std::string_view history,
+                                                std::uint64_t segment_size) {
   if (!is_segment(backup.first_wal) || segment_size == 0) return {};
   const auto first_timeline = timeline_of(backup.first_wal);
   auto first = number_of_segment(backup.first_wal, segment_size);
   std::vector<std::string> out;
   for (const auto& [timeline, end, rollback] : parse_forks(history)) {
     if (timeline < first_timeline) continue;
-    const auto next = end / segment_size;
-    if (next > first) out.push_back(name_of_segment(timeline, next - 1, segment_size));
-    first = std::max(first, next);
+    for (; first < end / segment_size; ++first)
+      out.push_back(name_of_segment(timeline, first, segment_size));
   }
   return out;
 }

@@ -77,13 +77,12 @@ std::string due_backup(const Backups& plan, const Catalog& catalog, spilo::WallT
 // this node has been the leader. `gives_copy`: a replica is now copying this node's data.
 bool first_backup_waits(const Catalog& catalog, std::chrono::seconds leads_for, bool gives_copy);
 
-// Returns the last complete WAL segment of each earlier leader since `backup` began. `history` is
-// the history file of the current timeline. A server archives only the WAL that it has written
-// itself. So if an earlier leader failed before it archived this segment, the archive has a gap.
-// Then no backup from before the failover can be restored to a time after the failover.
-std::vector<std::string> last_wal_of_leaders(const Backup& backup,
-                                             std::string_view history,
-                                             std::uint64_t segment_size);
+// Returns the complete WAL segments of the earlier leaders since `backup` began. `history` is the
+// history file of the current timeline. If the archive lacks one of them, no backup from before the
+// failover can be restored to a time after the failover.
+std::vector<std::string> wal_of_earlier_leaders(const Backup& backup,
+                                                std::string_view history,
+                                                std::uint64_t segment_size);
 
 // Returns true if the cluster has left the timeline of `backup` before the backup ended, by a
 // failover or a rollback. `timeline` begins the names of the present WAL files, and `history` is its

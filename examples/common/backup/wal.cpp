@@ -19,6 +19,7 @@
 #include <system_error>
 
 #include "common/backup/archive.hpp"
+#include "common/backup/inherited_wal.hpp"
 #include "common/backup/repository_id.hpp"
 #include "common/backup/tools.hpp"
 #include "common/postgres/data_directory.hpp"
@@ -33,6 +34,7 @@ using Clock = std::chrono::steady_clock;
 
 constexpr int missing = 1;            // for PostgreSQL, and from pgBackRest
 constexpr int missing_for_walg = 74;  // since version 2.0; wal-g exits with 1 for errors
+constexpr int other_content = 45;     // pgBackRest: the archive has another file with this name
 constexpr int ends_recovery = 200;    // PostgreSQL ends the recovery with an error above 125
 
 bool is_there(const fs::path& path) {
@@ -125,6 +127,12 @@ fs::path receipts_of(const std::string& config) {
   return fs::path(config).parent_path() / "archive" / stanza / "out";
 }
 
+// True if a running server waits for this file to be archived.
+bool is_offered(const fs::path& path) {
+  return is_there(path.parent_path() / "archive_status" / (path.filename().string() + ".ready")) &&
+         is_there(path.parent_path().parent_path() / "postmaster.pid");
+}
+
 int push_wal(const std::string& config, const fs::path& path, const WalLimits& limits) {
   // After a restore of the cluster, other WAL can have the name of an old receipt.
   std::error_code absent;
@@ -138,9 +146,9 @@ int push_wal(const std::string& config, const fs::path& path, const WalLimits& l
                 fmt::format("--stanza={}", stanza),
                 "archive-push",
                 path.string()};
-  // The agent also archives WAL that no server offers, and on a disk without room for receipts.
-  if (!is_there(path.parent_path() / "archive_status" / (name + ".ready")) ||
-      !is_there(path.parent_path().parent_path() / "postmaster.pid"))
+  // The agent also archives WAL that no server offers, and on a disk without room for receipts. With
+  // a history file, pgBackRest would also archive all inherited WAL ahead.
+  if (!is_offered(path) || path.extension() == ".history")
     command.emplace_back("--no-archive-async");
   const auto deadline = Clock::now() + limits.preparation;
   for (;;) {
@@ -156,6 +164,24 @@ int push_wal(const std::string& config, const fs::path& path, const WalLimits& l
     }
     ::poll(nullptr, 0, static_cast<int>(limits.retry.count()));
   }
+}
+
+// After a switchover, the former leader still archives. In a directory, two nodes that archive the
+// same segment would write into the same temporary file.
+void wait_for_former_leader(InheritedWal& inherited,
+                            const std::string& config,
+                            const fs::path& history,
+                            const WalLimits& limits) {
+  inherited.release_archived(config);
+  auto deadline = Clock::now() + limits.former_leader;
+  while (!inherited.waiting().empty() && runs(history) && Clock::now() < deadline) {
+    ::poll(nullptr, 0, static_cast<int>(limits.retry.count()));
+    const auto before = inherited.waiting().size();
+    inherited.release_archived(config);
+    if (inherited.waiting().size() < before) deadline = Clock::now() + limits.former_leader;
+  }
+  if (const auto count = inherited.waiting().size(); count > 0)
+    std::printf("this server archives %zu WAL files of an earlier leader\n", count);
 }
 
 // ---- the recovery of a new cluster
@@ -391,8 +417,15 @@ int put_wal(const std::string& config, const std::string& path, const WalLimits&
     fs::remove_all(receipts_of(config), ignored);
     return false;
   };
+  std::optional<InheritedWal> inherited;
+  if (path.ends_with(".history") && is_offered(path)) inherited.emplace(path);
+
   if (!has_right_repository()) return 1;
-  if (const int status = push_wal(config, path, limits); status != 0) return status;
+  // The copy of the server that has written a segment must not block all later WAL.
+  if (const int status = push_wal(config, path, limits);
+      status != 0 && !(status == other_content && InheritedWal::is_marked(path)))
+    return status;
+  if (inherited) wait_for_former_leader(*inherited, config, path, limits);
   // If the mount has gone meanwhile, pgBackRest has written the file into the mount point.
   return has_right_repository() ? 0 : 1;
 }

@@ -28,6 +28,8 @@ struct WalLimits {
   Time prefetch = std::chrono::minutes(1);
   // In a new or upgraded cluster: how long archive_command waits until the stanza fits the data.
   Time preparation = std::chrono::seconds(30);
+  // How long a new leader waits for the next file from the former one, before it archives the rest.
+  Time former_leader = std::chrono::seconds(5);
   // The pause between two attempts of archive_command, and of a promotion that needs a file.
   Time retry = std::chrono::milliseconds(500);
 };
@@ -59,6 +61,9 @@ int get_walg_wal(const WalRequest& request, const WalLimits& limits = {});
 // to archive before the keeper has prepared the stanza. So this function waits for the stanza
 // while the server runs. If it failed instead, PostgreSQL would log errors and pause for a minute.
 // It fails if the repository is not the cluster's own one (repository_id.hpp).
+//
+// A history file is the first file that a promoted server archives. With it, this function also lets
+// the server archive the WAL that its predecessors have not archived (inherited_wal.hpp).
 int put_wal(const std::string& config, const std::string& path, const WalLimits& limits = {});
 
 // Returns PostgreSQL's restore_command for wal-g. config/archiving.hpp has those for pgBackRest.

@@ -92,21 +92,32 @@ a_later_extension_is_loaded() {
 
 has_partial_segment() { [ -n "$(find "$WORK/repository" -name '*.partial-*' ! -name '*.tmp')" ]; }
 
-# Both machines are lost before the new leader has archived a segment of its own.
+has_segment() { archive_file "$1" | grep >/dev/null -v 'tmp$'; }
+
+# The first leader is lost with two segments that it could not archive. Its successor is lost before
+# it has archived a segment of its own.
 commits_before_a_failover_come_back() {
+  local row
   need "n2 streams" soon replicas_stream
-  archived_row n1 1
+  archived_row n1 -1
+  mount_on n1 empty
+  for row in 0 1; do
+    sql n1 "insert into numbers values ($row)"
+    SEGMENT=$(sql n1 "select pg_walfile_name(pg_switch_wal())")
+  done
   sql n1 "insert into numbers values (2)"
   MOMENT=$(sql n1 "select now()")
   sql n1 "insert into numbers values (3)"
-  need "n2 has the rows" soon gives 1,2,3 sql n2 "$ALL_NUMBERS"
+  need "n2 has the rows" soon gives -1,0,1,2,3 sql n2 "$ALL_NUMBERS"
   kill_node n1
   need "n2 leads" soon leader_is n2
   need "and archives the end of the first timeline" soon has_partial_segment
+  need "and the segments that n1 has not archived" soon has_segment "$SEGMENT"
   kill_node n2
+  mount_on n1 repository
   rm -rf "$WORK"/repository/demo/archive/main/*/0000000200000000
-  check "a restore has the commits in that file" second_has 1,2,3 "recovered timeline 1"
-  check "and can stop between them" second_has 1,2 "recovered timeline 1" --time "$MOMENT"
+  check "a restore has the commits in these files" second_has -1,0,1,2,3 "recovered timeline 1"
+  check "and can stop between them" second_has -1,0,1,2 "recovered timeline 1" --time "$MOMENT"
   node_start n2
   node_start n1
 }

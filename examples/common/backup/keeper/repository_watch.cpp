@@ -190,8 +190,8 @@ bool RepositoryWatch::newest_backups_are_checked() const {
   });
 }
 
-// Looks for WAL files that an earlier leader had not archived when its machine failed. An earlier
-// leader that was shut down normally can archive its last WAL a little later.
+// Looks for WAL files that an earlier leader had not archived when its machine failed. These files
+// can arrive a little later: from that leader, or from this server if it still has them.
 void RepositoryWatch::look_for_lost_wal(const ServerState& state) {
   std::string missing;
   left_backups_timeline_ = false;
@@ -199,12 +199,11 @@ void RepositoryWatch::look_for_lost_wal(const ServerState& state) {
     const auto& last = catalog_.backups.back();
     const auto lines = history(state);
     left_backups_timeline_ = is_on_abandoned_timeline(last, state.timeline, lines);
-    for (const auto& name : last_wal_of_leaders(last, lines, state.segment_size)) {
-      const auto directory =
-          fmt::format("archive/{}/{}/{}", stanza, catalog_.archive, name.substr(0, 16));
-      const auto listed =
-          run(pgbackrest(conf(), {"--filter=^" + name, "repo-ls", directory}), 1min);
-      if (missing.empty() && listed.ok() && !listed.output.contains(name)) missing = name;
+    if (const auto route = last.label + lines; route != route_without_gap_) {
+      const auto found = missing_in_archive(
+          conf(), catalog_.archive, wal_of_earlier_leaders(last, lines, state.segment_size));
+      if (found && found->empty()) route_without_gap_ = route;
+      if (found && !found->empty()) missing = found->front();
     }
   }
 

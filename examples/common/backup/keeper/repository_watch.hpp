@@ -67,7 +67,8 @@ class RepositoryWatch {
   Catalog catalog_;
   std::map<std::string, Inspection> inspections_;  // by label
 
-  std::string missing_wal_;  // a file that an earlier leader had not archived
+  std::string route_without_gap_;  // a backup and a history for which the archive has all WAL
+  std::string missing_wal_;        // a file that an earlier leader had not archived
   Clock::time_point missing_since_{};
   bool wal_is_lost_ = false;
   bool left_backups_timeline_ = false;
