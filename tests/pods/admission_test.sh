@@ -24,7 +24,7 @@ holds() { jq -e "def the(\$kind; \$name): .[] | select(.kind == \$kind and .meta
 each_pod() { holds "[.[].spec.template | values] | length > 2 and all($1)"; }
 holds 'all(.metadata | .labels.team == "shop" and .annotations.owner == "a: b")'
 each_pod '.metadata.labels["cost-center"] == "42" and .metadata.labels.team == "shop"'
-each_pod '.metadata | .annotations.mesh == if .labels["app.kubernetes.io/name"] == "spilo-hook" then "off" else "on" end'
+each_pod '.metadata | .annotations.mesh == if (.labels["app.kubernetes.io/name"] | test("hook|watch")) then "off" else "on" end'
 each_pod '.spec | .affinity.nodeAffinity and .securityContext.supplementalGroups == [7] and .imagePullSecrets == [{name: "one"}, {name: "two"}]'
 each_pod '.spec.containers[0] | .resources.limits.cpu and .resources.requests["ephemeral-storage"] and .securityContext.readOnlyRootFilesystem == false'
 holds '[.[].spec.template.metadata.labels | select(.["app.kubernetes.io/name"] == "spilo")] | length == 1'
@@ -73,12 +73,17 @@ for wish in "patch configmap/other-leader" "patch configmap/db-env" "delete conf
   same "$wish" "$(may "${wish% *}" "${wish#* }")" no
 done
 
-say "a router can evict Pods, but change none"
-account=db-router
-same "an eviction" "$(may create pods --subresource eviction)" yes
-for wish in "patch pod/db-0" "delete pod/db-0" "patch configmap/db-leader" "get secrets"; do
-  same "$wish" "$(may "${wish% *}" "${wish#* }")" no
+say "only the Pods that face no client can evict others, and they change none"
+for row in db:no db-router:no db-watch:yes; do
+  account=${row%:*}
+  same "an eviction by $account" "$(may create pods --subresource eviction)" "${row#*:}"
 done
+for account in db-router db-watch; do
+  for wish in "patch pod/db-0" "delete pod/db-0" "patch configmap/db-leader" "get secrets"; do
+    same "$wish by $account" "$(may "${wish% *}" "${wish#* }")" no
+  done
+done
+holds '[.[] | select(.spec.template.spec.serviceAccountName == "db-watch").spec.template.spec.containers[].command[1]] == ["watch"]'
 
 say "a router that the user has not asked for does not bypass new rules of pg_hba"
 helm_refuses "router.settings.access" upgrade db "$chart" --set 'settings.postgresql.pg_hba={hostssl all app 10.1.0.0/16 md5}'

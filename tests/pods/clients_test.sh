@@ -110,7 +110,11 @@ finish() {
 lose_machine() {
   local began healthy
   has_left() { ! served_routers | grep -x "$1"; }
-  watches() { routers -o name | xargs -n 1 kubectl -n "$namespace" logs | grep "machine $1$"; }
+  watches() {
+    local router
+    router=$(routers --field-selector "spec.nodeName=$1" -o name)
+    k logs --tail=-1 -l app.kubernetes.io/name=spilo-watch | grep "watching ${router#pod/} on "
+  }
   await 120 watches "$1"
   healthy=$(routers --field-selector "spec.nodeName!=$1" -o name)
   began=$(date +%s.%N)
@@ -123,7 +127,7 @@ lose_machine() {
   await 60 k exec shared -- bash -ec 'for _ in {1..10}; do psql -Xc "" "$DATABASE_URL"; done'
   ip link set "v${1#n}" master cluster
   settle
-  k get "$healthy" >/dev/null || die "the router that was cut off has evicted the healthy one"
+  k get "$healthy" >/dev/null || die "the machine that was cut off has evicted the healthy router"
 }
 
 silent_leader() {

@@ -55,6 +55,6 @@ same "failed probes of the primary" "$failed_probes" 0
 await 300 is_whole 3
 await 60 goes_on "$(rows)"
 same "start of the primary" "$(query "SELECT pg_postmaster_start_time()")" "$started"
-same "restarts of containers" "$(field pods '.items[*].status.containerStatuses[0].restartCount')" "0 0 0 0 0 0"
+same "restarts of containers" "$(field pods '.items[*].status.containerStatuses[0].restartCount')" "0 0 0 0 0 0 0 0"
 same "lost rows" "$(lost_rows)" 0
 say "done"

@@ -92,7 +92,7 @@ router:
   # enabled: true # unset: a new release gets the router, and an installed one keeps what it has. README.md has the exceptions
   # pooling: true # adds ports 6432 and 6433, which pool transactions. Unset: a release keeps these ports if it has them
   replicas: 2
-  evictSilent: true # the routers evict one whose machine is silent for 2 s. They then have the right to evict any Pod of the namespace
+  evictSilent: true # two small Pods, NAME-watch, evict a router whose machine is silent for 2 s
   image: "" # empty: `image`. A router that restarts ends its connections, so set this to keep routers out of an upgrade of the nodes
   settings: {} # keys of the router's section `router`, such as {max_clients: 200, access: [hostssl shop app all scram-sha-256]}
   resources: {} # empty: small amounts of each kind that `resources` has
@@ -101,7 +101,7 @@ router:
   podAnnotations: {}
   service: {type: ClusterIP, labels: {}, annotations: {}}
 
-# The Pods of the Jobs that run during an install, upgrade or rollback.
+# The Pods of the Jobs that run during an install, upgrade or rollback. The Pods NAME-watch get these resources, labels and annotations, too.
 hooks:
   timeoutSeconds: 3600 # a rollout begins no further step after this time, and goes on until then even if Helm stops waiting
   resources: {} # empty: small amounts of each kind that `resources` has

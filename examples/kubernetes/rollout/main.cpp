@@ -20,7 +20,7 @@ constexpr const char* help =
     "       spilo-rollout watch CLUSTER MACHINE\n"
     "The Jobs of the Helm chart run this program before and after a change of the release.\n"
     "FILE names the cluster and its store, as for spiloctl. The variable ROLLOUT has the plan.\n"
-    "`watch` runs beside a router, and evicts the other routers whose machines fall silent.\n";
+    "`watch` evicts the routers on other machines if these machines fall silent.\n";
 
 // Returns the first of these variables that is set, or null.
 const char* first_variable(std::initializer_list<const char*> names) {

@@ -98,7 +98,7 @@ class RouterWatch {
     return peers_in(api_.call("GET", pods, query));
   }
 
-  // If two routers lose each other, the disruption budget admits only one of the two evictions.
+  // If two machines lose each other, the disruption budget admits only one of the two evictions.
   void evict(const Peer& router) {
     const auto silent = fmt::format("{} on the machine {} is silent", router.name, router.machine);
     const auto others = witnesses(list("spilo"), machine_, router);

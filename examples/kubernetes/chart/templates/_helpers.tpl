@@ -38,7 +38,7 @@
 {{- dict "app.kubernetes.io/name" "spilo" "app.kubernetes.io/instance" (include "spilo.name" .) | toJson }}
 {{- end }}
 
-{{/* (list ROOT COMPONENT): the labels that select the Pods of `router` or `hook`. These Pods must not count as members. */}}
+{{/* (list ROOT COMPONENT): the labels that select the Pods of `router`, `hook` or `watch`. These Pods must not count as members. */}}
 {{- define "spilo.selectorOf" -}}
 {{- dict "app.kubernetes.io/name" (printf "spilo-%s" (last .)) "app.kubernetes.io/instance" (include "spilo.name" (first .)) | toJson }}
 {{- end }}

@@ -1,6 +1,6 @@
 {{/* What all Pods of the chart have in common, so that the same values make each of them acceptable to a namespace's policies. */}}
 
-{{/* (list ROOT COMPONENT [ANNOTATIONS]): the metadata of a Pod of `node`, `router` or `hook`, as JSON. */}}
+{{/* (list ROOT COMPONENT [ANNOTATIONS]): the metadata of a Pod of `node`, `router`, `hook` or `watch`, as JSON. */}}
 {{- define "spilo.podMetadata" -}}
 {{- $root := first . }}
 {{- $values := $root.Values }}
@@ -9,7 +9,7 @@
 {{- if eq $component "node" }}
   {{- $labels = merge (include "spilo.selector" $root | fromJson) (dict "cluster-name" (include "spilo.name" $root) "libspilo/control" (include "spilo.name" $root)) }}
 {{- end }}
-{{- $own := get (dict "node" dict "router" $values.router "hook" $values.hooks) $component }}
+{{- $own := get (dict "node" dict "router" $values.router "hook" $values.hooks "watch" $values.hooks) $component }}
 {{- $labels = merge $labels ($own.podLabels | default dict) $values.podLabels $values.commonLabels }}
 {{- $annotations := merge dict (index (append . dict) 2) ($own.podAnnotations | default dict) $values.podAnnotations $values.commonAnnotations }}
 {{- dict "labels" $labels "annotations" $annotations | toJson }}
@@ -71,12 +71,15 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 {{- end }}
 
-{{/* (list ROOT GIVEN): the resources of a container that is not a node, as JSON.
+{{/* (list ROOT [AMOUNTS] GIVEN): the resources of a container that is not a node, as JSON.
      Without GIVEN they are small, and of the same kinds as those of the nodes: a ResourceQuota refuses a Pod that lacks one. */}}
 {{- define "spilo.helperResources" -}}
 {{- $nodes := (first .).Values.resources | default dict }}
 {{- $limits := $nodes.limits | default dict }}
 {{- $small := dict "cpu" (hasKey $limits "cpu" | ternary "250m" "100m") "memory" "256Mi" "ephemeral-storage" "256Mi" }}
+{{- if eq (len .) 3 }}
+  {{- $small = mergeOverwrite $small (index . 1) }}
+{{- end }}
 {{- $out := dict }}
 {{- range $section, $amounts := $nodes }}
   {{- $_ := set $out $section dict }}

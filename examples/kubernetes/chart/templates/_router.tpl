@@ -39,6 +39,11 @@ it needs the key SPILO_ROUTER_PASSWORD in the Secret {{ .Values.passwordSecret }
 {{- end }}
 {{- end }}
 
+{{/* Not empty if the release has the Pods that evict a silent router. */}}
+{{- define "spilo.watchesRouters" -}}
+{{- with .Values.router }}{{ if and .enabled .evictSilent (gt (int .replicas) 1) }}true{{ end }}{{ end }}
+{{- end }}
+
 {{/* (list ROOT router|direct): the options of libpq for an address of this kind, as KEY=VALUE with blanks between them.
      A silent machine closes no connection. A router holds a login until a primary is ready.
      The Service of the primary can still lead to the old one, which is then a replica. */}}

@@ -3,6 +3,7 @@
 {{- if .enabled }}
 {{- $nodes := include "spilo.selector" $ | fromJson }}
 {{- $routers := include "spilo.selectorOf" (list $ "router") | fromJson }}
+{{- $watchers := list (dict "podSelector" (dict "matchLabels" (include "spilo.selectorOf" (list $ "watch") | fromJson))) }}
 {{- $own := list }}
 {{- range list $nodes $routers (include "spilo.selectorOf" (list $ "hook") | fromJson) }}
   {{- $own = append $own (dict "podSelector" (dict "matchLabels" .)) }}
@@ -18,6 +19,9 @@ spec:
   ingress:
     - {from: {{ toJson $own }}, ports: [{port: 5432}, {port: 8008}, {port: 8432}]} # 8432: backups from a replica
     - {from: {{ toJson $clients }}, ports: [{port: 5432}]}
+    {{- if include "spilo.watchesRouters" $ }}
+    - {from: {{ toJson $watchers }}, ports: [{port: 8008}]}
+    {{- end }}
     {{- with .sidecars }}
     - {from: {{ toJson . }}, ports: [{port: 5432}, {port: 8008}]}
     {{- end }}
@@ -41,7 +45,7 @@ spec:
         {{- range include "spilo.routerPorts" $ | fromJsonArray }}
         - {port: {{ .port }}}
         {{- end }}
-    - {from: [{podSelector: {matchLabels: {{ toJson $routers }}}}], ports: [{port: 8009}]} # the routers probe each other
+    - {from: {{ toJson $watchers }}, ports: [{port: 8009}]}
     {{- with .monitoring }}
     - {from: {{ toJson . }}, ports: [{port: 8009}]}
     {{- end }}

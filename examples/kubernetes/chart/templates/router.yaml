@@ -4,7 +4,6 @@
 {{- $name := include "spilo.name" $ }}
 {{- $metadata := include "spilo.metadata" (list $ "-router") }}
 {{- $selector := dict "matchLabels" (include "spilo.selectorOf" (list $ "router") | fromJson) }}
-{{- $watches := and (gt (int .replicas) 1) .evictSilent }}
 {{- $settings := mergeOverwrite (dict "access" (list "hostssl all all all scram-sha-256") "shutdown_timeout" 120) .settings }}
 {{- $fixed := dict "listen" "*" "status_listen" "*:8009" "run_dir" "/dev/shm/router" "certfile" "/etc/spilo/tls/tls.crt" "keyfile" "/etc/spilo/tls/tls.key" }}
 {{- $_ := set $settings "pooling" (include "spilo.routerPools" $ | eq "true") }}
@@ -51,10 +50,6 @@ rules:
   - {apiGroups: [""], resources: [configmaps], verbs: [get], resourceNames: [{{ $name }}-leader]}
   - {apiGroups: [""], resources: [configmaps], verbs: [list, watch]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
-  {{- if $watches }}
-  # Kubernetes can't limit this to the routers, whose names are random. It is the weakest right that takes a Pod out of a Service.
-  - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
-  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -106,14 +101,8 @@ spec:
           image: {{ .image | default $.Values.image | quote }}
           imagePullPolicy: {{ quote $.Values.imagePullPolicy }}
           securityContext: {{ include "spilo.containerSecurity" $ }}
-          {{- if $watches }}
-          # Kubernetes needs 50 s to notice a lost machine. A failure of the watch must not take the router out of its Service.
-          command: [sh, -c, '/usr/libexec/spilo/spilo-rollout watch {{ $name }} "$MACHINE" & exec spilo-router /etc/spilo/router/router.yml']
-          {{- else }}
           command: [spilo-router, /etc/spilo/router/router.yml]
-          {{- end }}
           env:
-            - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - name: SPILO_ROUTER_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "spilo.routerSecret" $ | quote }}, key: SPILO_ROUTER_PASSWORD}}
             {{- include "spilo.zoneVariable" $ | nindent 12 }}
