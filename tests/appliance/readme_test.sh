@@ -8,7 +8,7 @@ use_compose
 page=$appliance/README.md
 
 # The commands in the page's blocks of code, one in each line, without comments.
-sed -n '/^```sh$/,/^```$/{/^```/!p}' "$page" | sed -E 's/ +# .*//' | sed -E ':more; /\|$/{N; s/\n */ /; b more}' >"$work/commands"
+sed -n '/^```sh$/,/^```$/{/^```/!p}' "$page" | sed -E 's/ +# .*//' | sed -E ':more; /(\||&&)$/{N; s/\n */ /; b more}' >"$work/commands"
 line() { grep -m 1 -E -- "$1" "$work/commands" | tee -a "$work/used" || die "the README has no command like '$1'"; }
 try() { # try PATTERN [TEXT REPLACEMENT]: runs the command of the README that matches
   local command

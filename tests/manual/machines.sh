@@ -23,12 +23,14 @@ on() { MACHINE=$1 nsenter --target "${holder[$1]}" --net --mount env -C /mnt/hom
 sudo() {
   if [ "$1" = -u ]; then HOME=/var/lib/postgresql setpriv --reuid="$2" --regid="$2" --clear-groups env -u PGPASSWORD "${@:3}"; else "$@"; fi
 }
-apt() { [ "${*: -1}" != etcd-server ] || systemctl start etcd; }
+apt() {
+  [ "${*: -1}" != etcd-server ] || { systemctl start etcd; timeout 180 bash -c 'until [ -s /run/etcd.pid ]; do sleep 0.1; done'; }
+}
 systemctl() {
   local unit=${*: -1} user=postgres pid
   local start="exec spilod /etc/spilo/${unit#*@}.yml"
   [[ $unit != spilo-backup@* ]] || start="exec spilo-backup -c /etc/spilo/${unit#*@}.yml run"
-  [ "$unit" != etcd ] || user=etcd start="set -a; . /etc/default/etcd; exec etcd --data-dir /var/lib/etcd"
+  [ "$unit" != etcd ] || user=etcd start="set -a; ETCD_DATA_DIR=/var/lib/etcd/default; . /etc/default/etcd; exec etcd"
   # shellcheck disable=SC2024 # the caller is root
   case $1 in
     start | enable) sudo -u $user setsid -f sh -c "echo \$\$ >/run/$unit.pid; $start" >>"/mnt/machine$MACHINE/$unit.log" 2>&1 </dev/null ;;

@@ -65,8 +65,10 @@ application() { on 9 "$(block 9 connecting target_session_attrs=read-write | sed
 
 installation() {
   for text in 'apt install ./spilo_' 'spilo-setup create' 'spilo-setup install' passfile=; do block 1 install "$text" >/dev/null; done # see tests/setup
-  each run install /etc/default/etcd
   block 1 install 'cmake --install' >/dev/null # see tests/packaging
+  run 9 security 'openssl req'
+  each run security 'n1.key'
+  each run install /etc/default/etcd
   each run install --generate-sample-config
   for n in 1 2 3; do block $n install 'scope: demo' | on $n "cat >/etc/spilo/n$n.yml"; done
   run 1 install 'enable --now'
@@ -74,6 +76,11 @@ installation() {
   for n in 2 3; do run $n install 'enable --now'; done
   healthy
   run 1 install 'yml list'
+  for port in 2379 2380; do
+    on 9 "curl -sf --cacert ca.crt --cert n1.crt --key n1.key https://10.0.0.1:$port/version"
+    ! on 9 "curl -sf --cacert ca.crt https://10.0.0.1:$port/version || curl -sf http://10.0.0.1:$port/version" ||
+      die "etcd needs no certificate on port $port"
+  done
   application 'CREATE TABLE orders AS SELECT generate_series(1, 100) AS id'
 }
 
@@ -104,8 +111,6 @@ operation() {
 }
 
 security() {
-  run 9 security 'openssl req'
-  each run security 'n1.key'
   each add_and_reload security ssl_cert_file
   each shows 'SHOW ssl' on
   each add_and_reload security hostssl
@@ -123,13 +128,6 @@ security() {
   for n in 1 2 3; do soon on 9 "curl -f --cacert ca.crt https://10.0.0.$n:8008/health"; done
   run 9 security 'POST https' | grep certificate || die "a change needs no client certificate"
 
-  on 1 'spiloctl pause --wait'
-  each run security ETCD_CLIENT_CERT_AUTH
-  each add security 'etcd3:'
-  each on 'systemctl restart spilod@n$MACHINE'
-  healthy
-  on 1 'spiloctl resume --wait'
-  ! on 9 'curl -sf --cacert ca.crt https://10.0.0.1:2379/version' || die "etcd needs no client certificate"
   on 1 'spiloctl doctor || [ $? = 4 ]' | tee /mnt/findings
   ! grep -E '^[A-Z ]+ (member|server|store-(open|members|hosts)|[a-z]+-tls|rest-|hba-)' /mnt/findings || die "the doctor objects to this setup"
 }
