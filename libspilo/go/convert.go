@@ -12,7 +12,7 @@ import (
 	"unsafe"
 )
 
-// LibraryVersion is the version of the loaded C library, such as "0.5.0".
+// LibraryVersion is the version of the loaded C library, such as "0.6.0".
 func LibraryVersion() string {
 	number := C.spilo_version()
 	return fmt.Sprintf("%d.%d.%d", number/10000, number/100%100, number%100)

@@ -2,7 +2,7 @@
 #pragma once
 
 #define SPILO_VERSION_MAJOR 0
-#define SPILO_VERSION_MINOR 5
+#define SPILO_VERSION_MINOR 6
 #define SPILO_VERSION_PATCH 0
 
 // For `#if`: version 1.2.3 is 10203.
