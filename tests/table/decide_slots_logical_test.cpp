@@ -208,7 +208,13 @@ TEST_CASE("decide: a replica restarts for a logical slot only if it must, and on
   c.node().has_module = true;
   CHECK(starts(ha::TaskKind::reload));
 
+  // The copy was made, and is outdated already.
   c.memory.slots_tried = {"feed"};
+  c.memory.copied_slots_at = t0 - 20s;
+  CHECK(!starts(ha::TaskKind::reload));
+  c.memory.copy_restarted = false;
+  CHECK(starts(ha::TaskKind::reload));
+
   c.memory.copied_slots_at = t0 - 1s;
   c.memory.slots_failure = Error(errc::unsupported);
   CHECK(starts(ha::TaskKind::restart));

@@ -21,7 +21,7 @@ int turn_of(const Situation& s) {
 // Returns the time between the last attempt to copy these slots and the next one.
 Duration pause_after_copy(const Situation& s, const std::vector<std::string>& slots) {
   const auto& failure = s.mem.slots_failure;
-  if (!failure) return copy_pause;
+  if (!failure) return s.mem.copy_restarted ? copy_pause : 15s;
   if (failure->is(errc::unsupported)) return {};
   // The leader may have refused only one connection. So the pause is short at first, and doubles.
   if (!failure->is(errc::not_found))
@@ -137,6 +137,7 @@ bool copy_slots(Plan& plan) {
   if (restarts && sync::leave_sync(plan))
     return plan.say("restarting for a copy of logical slots once no commit waits for this standby");
   owned(plan.memory).copied_slots_at = plan.now;
+  owned(plan.memory).copy_restarted = restarts;
   owned(plan.memory).slots_tried = missing;
   const auto names = fmt::format("{}", fmt::join(missing, ", "));
   plan.start(Task{.kind = restarts ? TaskKind::restart : TaskKind::reload,

@@ -68,6 +68,7 @@ struct RulesMemory {
   TimePoint copied_slots_at{};           // last attempt to copy logical slots
   std::vector<std::string> slots_tried;  // the logical slots in the last attempt to copy
   std::optional<Error> slots_failure;    // why that attempt failed; none: it succeeded
+  bool copy_restarted = true;            // that attempt was a restart
 
   // ---- operators' requests that this node is carrying out or has noted
   std::optional<OperatorRequest> serving;  // the request whose task runs
