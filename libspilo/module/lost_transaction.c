@@ -9,7 +9,7 @@
 #include "tcop/tcopprot.h"
 
 #define BEGIN_OF_LOST_TRANSACTION "BEGIN /* spilo: lost */"
-#define LOSS "the transaction was rolled back, because its server has stopped or failed"
+#define LOSS "the transaction was rolled back, because its server was lost or shut down"
 
 // The bits of a transaction's modes. The first two are its isolation level.
 enum { ISOLATION = 3, READ_ONLY = 4, DEFERRABLE = 8, KNOWN = 16 };

@@ -42,14 +42,14 @@ static void discard_state_of_login(void) {
   PopActiveSnapshot();
 }
 
-// Returns whether the session comes from this run of the server. After a crash, the router can lack
-// the report of the last sequence values, so they return only after a planned stop or on this run.
-static bool restore_origin(StringInfo in, bool is_planned) {
+// Returns whether the session comes from this run of the server. The router can lack the last report
+// of a session that was interrupted, so only an idle one gets its sequence values back.
+static bool restore_origin(StringInfo in, bool was_idle) {
   if (in->cursor == in->len) return false;
   const bool is_same_run = pq_getmsgint64(in) == start_of_run();
   this_connection.has_changed_run = pq_getmsgbyte(in) != 0 || !is_same_run;
   restore_process_id((int32)pq_getmsgint(in, 4));
-  if (is_planned || is_same_run) restore_sequence_values(in);
+  if (was_idle) restore_sequence_values(in);
   return is_same_run;
 }
 
@@ -65,11 +65,11 @@ static void refuse_if_overtaken(bool listens) {
 // Any client can send such a message. So a restore trusts no byte, and has only the rights of the
 // session's role. Returns false, and changes nothing, if the server lacks WAL that the session saw.
 static bool restore(StringInfo in) {
-  bool has_position = false, has_state = false, is_same_run = false, listens = false;
+  bool was_idle = true, has_state = false, is_same_run = false, listens = false;
   while (in->cursor < in->len) {
     const int part = pq_getmsgbyte(in);
     StringInfoData value = {0};
-    pq_getmsgint64(in);
+    const int64 number = pq_getmsgint64(in);
     value.len = (int)pq_getmsgint(in, 4);
     value.data = palloc(value.len + (Size)1);
     pq_copymsgbytes(in, value.data, value.len);
@@ -80,13 +80,13 @@ static bool restore(StringInfo in) {
       has_state = this_connection.has_changed_run = true;
     }
     if (part == PART_POSITION) {
-      has_position = true;
+      was_idle = number == 1;
       if (!has_replayed(&value)) return false;
     } else if (part == PART_LOCKS) {
       restore_locks(&value);
     } else if (part == PART_DEFAULTS) {
       restore_defaults(&value);
-      is_same_run = restore_origin(&value, !has_position);
+      is_same_run = restore_origin(&value, was_idle);
     } else if (part == PART_SETTINGS) {
       restore_settings(&value);
     } else if (part == PART_CHANNELS) {

@@ -90,10 +90,11 @@ class Session(Client):
             expect(self.restore(parts), "", "the restore")
             expect(self.parts.get((RESTORED, 0)), b"d", "the restore")
 
-    def restore(self, parts: Parts, is_planned: bool = True) -> str:
-        """Logs in again. Only after a planned stop does a router leave out the position."""
+    def restore(self, parts: Parts, was_idle: bool = True) -> str:
+        """Logs in again, and returns any error of the restore."""
         self.open()
-        parts = {key: it for key, it in parts.items() if key[0] != POSITION or not is_planned}
+        parts = dict(parts)
+        parts[POSITION, int(was_idle)] = parts.pop((POSITION, 0))
         unnamed = any(key[0] == PARSED and value[0] == 0 for key, value in parts.items())
         return self.ask(restore_request(parts) + (b"" if unnamed else message("C", b"S\0")))
 

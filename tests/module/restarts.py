@@ -31,9 +31,9 @@ def pid_of(client: Client) -> int:
     return int(struct.unpack("!i", client.key[:4])[0])
 
 
-def restored(parts: Parts, is_planned: bool = True) -> Session:
+def restored(parts: Parts, was_idle: bool = True) -> Session:
     session = Session()
-    expect(session.restore(parts, is_planned), "")
+    expect(session.restore(parts, was_idle), "")
     return session
 
 
@@ -64,12 +64,12 @@ def test_first_use_of_unlogged_table_closes_moved_session() -> None:
     expect(session.ask("INSERT INTO own VALUES (1) RETURNING n"), "1")
 
 
-def test_last_value_returns_only_after_planned_stop() -> None:
+def test_last_value_returns_only_to_idle_session() -> None:
     begin("CREATE TABLE orders (id int GENERATED ALWAYS AS IDENTITY)")
     parts = prepared(["INSERT INTO orders DEFAULT VALUES"] * 2).parts
     restart()
     expect(restored(parts).ask("SELECT lastval(), currval('orders_id_seq')"), "2|2")
-    expect(restored(parts, is_planned=False).ask("SELECT lastval()"), "55000")
+    expect(restored(parts, was_idle=False).ask("SELECT lastval()"), "55000")
 
 
 def test_rival_on_next_run_fails_the_restore() -> None:

@@ -102,6 +102,15 @@ def idle_sessions() -> list[Case]:
         # The client has the tag, but only the Sync commits.
         Case(At.LATER, [SYNC], {ROLLED_BACK: ""}, begun=(extended(add(1)) + FLUSH, "C")),
         Case(At.LATER, [COPY_END], {ROLLED_BACK: ""}, begun=COPY_BEGUN, ends=True),
+        Case(
+            At.LATER,
+            ["ROLLBACK AND CHAIN; SHOW transaction_isolation; SHOW transaction_read_only; END"],
+            {"ROLLBACK,T,repeatable read,SHOW,T,on,SHOW,COMMIT,I": ""},
+            ["BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"],
+        ),
+        Case(At.LATER, ["SELECT lastval() > 0"], {"T,t,SELECT 1,I": ""}, ["SELECT nextval('made.tickets')"]),
+        Case(At.LATER, ["COMMIT"], {"closed 08007": ""}, [*OPEN, "SELECT run_program()"]),
+        Case(At.OUTAGE, ["COMMIT"], {f"{PARTLY}|closed 08007": ""}, [*OPEN, "SELECT run_program()"]),
         closed("LISTEN news"),
         closed("SELECT pg_advisory_lock(1)"),
         closed("CREATE TEMP TABLE t ()"),
@@ -200,6 +209,7 @@ def committed_requests() -> list[Case]:
         success(At.APPLYING, MAKE_TABLE, "CREATE TABLE,I", "made"),
         success(At.APPLYING, add("change(1)"), f"{ADDED},I", "1"),
         success(At.APPLYING, "COMMIT", "COMMIT,I", "1", "BEGIN", add("change(1)")),
+        Case(At.APPLYING, ["COMMIT"], {"COMMIT,I": "1"}, [*OPEN, "SELECT run_program()"]),
         success(At.APPLYING, COMMIT_PREPARED, "COMMIT PREPARED,I", "1", *PREPARED),
         Case(At.APPLYING, [COPY_END], {"COPY 2,I": "1 2"}, begun=COPY_BEGUN),
         Case(At.APPLYING, [add(1)], {f"{ADDED},I": "1"}, cancelled=True),

@@ -65,7 +65,8 @@ bool Relay::leaves_stopping_server(bool is_shutdown) {
 
 void Relay::leave_server(Absence::Cause cause) {
   backend_.stream.reset();
-  absence_ = std::make_unique<Absence>(Absence{.cause = cause, .began = clock_now()});
+  absence_ = std::make_unique<Absence>(
+      Absence{.cause = cause, .began = clock_now(), .was_idle = conversation_.at_safe_point()});
   place_.leave_server();
   listed_.clear();
   stir();

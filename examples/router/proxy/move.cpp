@@ -189,9 +189,11 @@ bool Relay::send_next_request(Restoring& restoring) {
   const auto statements = absence_ ? absence_->statements : "";
   auto request =
       restoring.step == verdict ? backend_.state.verdict_request(*needed_position(), sent_after_)
-      : restoring.step == state ? backend_.state.restore_request(needed_position())
-      : restoring.step == transaction ? request_after_loss(statements, conversation_.status())
-                                      : "";
+      : restoring.step == state
+          ? backend_.state.restore_request(needed_position(), !absence_ || absence_->was_idle)
+      : restoring.step == transaction
+          ? request_after_loss(statements, conversation_.status(), backend_.state.modes())
+          : "";
   if (request.empty()) return false;
 
   restoring.dial.backend.stream->out += request;
@@ -243,6 +245,7 @@ void Relay::take_restore_result(Restoring& restoring) {
       throw Obstacle(Reason::statement, "SQLSTATE " + error);
     restoring.step = done;
   } else if (!error.empty()) {
+    if (error == "55006") throw Obstacle(Reason::overtaken);
     throw Obstacle(error == "55P03" ? Reason::advisory_lock : Reason::restore, "SQLSTATE " + error);
   } else if (next.restore() == SessionState::Restore::done) {
     restoring.step = transaction;

@@ -257,6 +257,10 @@ void Relay::close(Reason reason, const std::string& detail) {
     failure = absence_ ? failure_for(absence_->outcome, absence_->is_planned)
                        : failure_for(Outcome::unknown);
   if (awaits_verdict()) ++hub_.counts.interrupted.back();
+  if (absence_ && backend_.state.has(Risk::acted_outside)) {
+    const auto outside = failure_for(Outcome::outside, absence_->is_planned);
+    return end(outside.code, outside.text, failure);
+  }
   end("57P01", fmt::format("terminating connection because {}", sentence), failure);
 }
 

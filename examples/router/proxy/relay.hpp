@@ -111,6 +111,7 @@ class Relay final : public Task {
   struct Absence {
     enum class Cause { stop, loss, sleep } cause;
     Time began;
+    bool was_idle;                          // the session has left its server at a safe point
     std::optional<std::string> withheld{};  // the last answers, until the verdict
     Outcome outcome = Outcome::unknown;     // of the requests that are still open
     std::string statements{};               // see Settlement

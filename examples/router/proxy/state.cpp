@@ -38,8 +38,8 @@ std::string entry_of(const std::string& key, std::string_view value) {
   return (key + int32(value.size())).append(value);
 }
 
-std::string entry_of(const Position& position) {
-  return entry_of(key_of(Part::position),
+std::string entry_of(const Position& position, bool was_idle = false) {
+  return entry_of(key_of(Part::position, was_idle ? 1 : 0),
                   int32(position.major) + int32(position.timeline) + int64(position.lsn));
 }
 
@@ -79,6 +79,7 @@ bool SessionState::take(const Piece& piece, std::optional<std::string_view> pars
     ++request_;
     answers_ = 0;
     committing_.clear();
+    is_in_transaction_ = piece.body != "I";
   } else if (piece.first && !std::string_view("NSAE").contains(piece.type)) {
     answers_ += piece.messages;
   }
@@ -98,6 +99,7 @@ void SessionState::catch_up(std::optional<std::string_view> parsed) {
 }
 
 void SessionState::commit() {
+  risks_ &= ~static_cast<int>(Risk::acted_outside);
   if (!committing_.empty()) parts_[key_of(Part::settings)] = std::exchange(committing_, {});
 }
 
@@ -117,6 +119,7 @@ void SessionState::apply(const std::string& key,
     token_ = fields.rest();
   } else if (part == Part::risks) {
     risks_ = static_cast<unsigned char>(fields.bytes(1).front());
+    modes_ = fields.rest().empty() ? 0 : static_cast<unsigned char>(fields.rest().front());
   } else if (part == Part::committing) {
     committing_ = value;
   } else if (part == Part::verdict) {
@@ -164,8 +167,8 @@ std::optional<std::string_view> SessionState::text_of_statement(std::string_view
   return std::nullopt;
 }
 
-std::string SessionState::restore_request(std::optional<Position> needed) const {
-  auto entries = needed ? entry_of(*needed) : "";
+std::string SessionState::restore_request(std::optional<Position> needed, bool was_idle) const {
+  auto entries = needed ? entry_of(*needed, was_idle) : "";
   for (const auto& [key, value] : parts_) entries += entry_of(key, value);
   auto request = message_with(entries);
   if (!text_of_statement("")) request += message('C', 'S' + zero_ended(""));
@@ -177,14 +180,15 @@ std::string SessionState::verdict_request(const Position& needed, std::uint64_t 
   return message_with(entry_of(needed) + entry_of(key_of(Part::verdict), question)) + message('S');
 }
 
-// A Query would drop the unnamed statement.
-std::string request_after_loss(const std::string& statements, char status) {
+// A Query would drop the unnamed statement. The module reads the modes from the name of the portal.
+std::string request_after_loss(const std::string& statements, char status, int modes) {
   if (status == 'I') return statements.empty() ? "" : statements + message('S');
   const auto name = zero_ended("spilo.lost");
+  const auto portal = zero_ended("spilo.lost." + std::to_string(modes));
   return statements + parse_message("spilo.lost", "BEGIN /* spilo: lost */") +
-         message('B', name + name + int16(0) + int16(0) + int16(0)) +
-         message('E', name + int32(0)) + message('C', 'P' + name) + message('C', 'S' + name) +
-         (status == 'E' ? message('D', 'P' + name) : "") + message('S');
+         message('B', portal + name + int16(0) + int16(0) + int16(0)) +
+         message('E', portal + int32(0)) + message('C', 'P' + portal) + message('C', 'S' + name) +
+         (status == 'E' ? message('D', 'P' + portal) : "") + message('S');
 }
 
 }  // namespace router::proxy

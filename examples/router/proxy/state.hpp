@@ -15,7 +15,13 @@ namespace router::proxy {
 inline constexpr char last_word_message = '!';
 enum class LastWord : char { none, crash_of_another = 'c', shutdown = 's' };
 
-enum class Risk { unsettled = 1, unconfirmed = 2, unmarked = 4, has_effects = 8 };
+enum class Risk {
+  unsettled = 1,
+  unconfirmed = 2,
+  unmarked = 4,
+  has_effects = 8,
+  acted_outside = 16
+};
 
 // A place in the history of a cluster.
 struct Position {
@@ -44,6 +50,8 @@ class SessionState {
   const std::string& server_run() const { return server_run_; }
   const Position& position() const { return position_; }
   bool has(Risk risk) const { return (risks_ & static_cast<int>(risk)) != 0; }
+  // Of the transaction that was open at the last ReadyForQuery. 0: they are unknown.
+  int modes() const { return is_in_transaction_ ? modes_ : 0; }
   std::optional<Reason> obstacle() const;
   const std::string& obstacle_detail() const { return detail_; }
   bool listens() const;
@@ -58,7 +66,8 @@ class SessionState {
   std::uint32_t reports() const { return reports_; }
 
   // Each of these is a batch for a new connection, and has no effect on a server that lacks `needed`.
-  std::string restore_request(std::optional<Position> needed) const;
+  // `was_idle`: the session has left its server at a safe point, so no report is missing.
+  std::string restore_request(std::optional<Position> needed, bool was_idle = false) const;
   // Asks for the markers of the open requests, which were sent after the WAL had reached `since`.
   std::string verdict_request(const Position& needed, std::uint64_t since) const;
   // What the server has made of the last such request on this connection.
@@ -79,7 +88,8 @@ class SessionState {
   std::set<std::string> oversized_;           // statements
   std::string server_start_, server_run_, token_, detail_, committing_;
   Position position_;
-  int risks_ = 0;
+  int risks_ = 0, modes_ = 0;
+  bool is_in_transaction_ = false;
   std::optional<Reason> obstacle_;
   Restore restore_ = Restore::none;
   std::optional<std::string> verdict_;
@@ -87,6 +97,6 @@ class SessionState {
 
 // The batch that follows a restore: the statements, and then a transaction of this status that can
 // only be rolled back. Empty if it is not needed.
-std::string request_after_loss(const std::string& statements, char status);
+std::string request_after_loss(const std::string& statements, char status, int modes);
 
 }  // namespace router::proxy

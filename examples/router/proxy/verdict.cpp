@@ -223,7 +223,7 @@ Settlement settle(Conversation& conversation,
     const bool is_in_transaction = conversation.status() != 'I';
     Facts facts{
         .has_evidence = evidence.has_value(),
-        .marker = marker.kind,
+        .marker = !is_marked && state.has(Risk::acted_outside) ? Kind::outside : marker.kind,
         .has_later_marker = has_later_marker,
         .has_whole_answer = completion && completion->is_whole,
         .ends_with_commit = completion && completion->ends,
@@ -263,6 +263,8 @@ Settlement settle(Conversation& conversation,
     if (!result.end) result.end = fail_requests(conversation, state, loss, result);
     break;
   }
+  // The next server would give 40001, and the client would repeat the outside action.
+  end_if(state.has(Risk::acted_outside), Reason::server_lost);
   end_if(loss.of_script && conversation.status() != 'I', Reason::lost_statement);
   return result;
 }
