@@ -50,6 +50,10 @@ Async<void> PgController::Impl::recover_single_user(bool archive_mode) {
   auto valid = co_await configuration.validate(none);
   if (valid.has_error()) co_return valid.error();
   auto signals = standby_signal(options.data_dir, false);
+  // The recovery hides the crash from the server module: see libspilo/module/confirmation.c.
+  if (const auto control = read_control_file(options.data_dir);
+      control.has_value() && !control->clean())
+    signals.push_back({options.data_dir + "/spilo.unconfirmed", "", 0600, false});
   const auto signalled = co_await writer.write(std::move(signals), TimePoint::max());
   if (signalled.has_error()) co_return signalled.error();
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "crash recovery");
