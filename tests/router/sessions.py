@@ -110,6 +110,7 @@ def survey(count: int) -> None:
     said = do("says_before_switchover")
     expect(do("count_holds"), holds, "the survey holds no client")
     expect((said.count("may close"), said.count('"stuck"')), (len(closed),) * 2, said)
+    expect(do("unknown_libraries"), "dict_snowball")
     for client, request, answer in moved:
         expect(client.ask(request), answer, request)
         client.close()

@@ -22,6 +22,7 @@ inline constexpr Check synchronous_standby{"synchronous-standby"};
 inline constexpr Check synchronous_strict{"synchronous-strict", Level::advice};
 inline constexpr Check synchronous_commit{"synchronous-commit"};
 inline constexpr Check server_module{"server-module"};
+inline constexpr Check unknown_library{"unknown-library", Level::advice};
 inline constexpr Check use_slots{"use-slots"};
 inline constexpr Check standby_name{"standby-name"};
 inline constexpr Check unlisted_slot{"unlisted-slot"};

@@ -386,6 +386,10 @@ asio::awaitable<std::string> PgController::check_fitness(TimePoint deadline) {
 std::vector<std::string> PgController::lacks() const {
   return impl_->fitness.lacks();
 }
+std::vector<std::string> PgController::unknown_to_module() const {
+  const auto names = impl_->fitness.unknown_to_module();
+  return {names.begin(), names.end()};
+}
 Async<void> PgController::perform(ha::Task task) {
   const auto self = impl_;
   co_await asio::this_coro::throw_if_cancelled(false);

@@ -105,6 +105,8 @@ class PgController final : public Postgres {
   boost::asio::awaitable<std::string> check_fitness(TimePoint deadline);
   // The result of the last such check. A replica repeats the check by itself.
   std::vector<std::string> lacks() const;
+  // Also from that check: the libraries whose use keeps a router's session from moving.
+  std::vector<std::string> unknown_to_module() const;
 
   Async<RunningWork> running_work(TimePoint deadline);
   // Call this before a planned stop. Fails with `cancelled` if the server has work that the stop must

@@ -113,6 +113,15 @@ awaitable<void> Examination::check_fitness(Findings* out) {
              fmt::format("The member lacks {}.", lack),
              "Install it on the member's machine, or remove what needs it. PostgreSQL may find a "
              "new locale only after a restart.");
+  if (board_.get()->holds_lock && !options_().router.username.empty())
+    for (const auto& library : postgres_->unknown_to_module())
+      out->add(
+          check::unknown_library,
+          fmt::format("The router closes each session that has used the library {}, instead of "
+                      "moving it.",
+                      library),
+          "If its functions keep no state in a session, add it to the PostgreSQL parameter "
+          "spilo.stateless_libraries.");
   if (!incomplete.empty())
     out->skip(check::unfit,
               fmt::format("The check of libraries and locales is incomplete: {}.", incomplete),

@@ -98,6 +98,13 @@ boost::asio::awaitable<std::string> Fitness::check(TimePoint deadline) {
   co_return incompleteness(asked_at);
 }
 
+std::set<std::string> Fitness::unknown_to_module() const {
+  std::set<std::string> out;
+  for (const auto& [oid, database] : databases_)
+    for (const auto& name : database.needs.unknown_to_module) out.insert(as_one_line(name));
+  return out;
+}
+
 std::string Fitness::incompleteness(TimePoint asked_at) const {
   if (!listing_.problem.empty()) return as_one_line(listing_.problem);
   if (runs_ && concluded_at_ < asked_at) return "a database or a disk does not answer";

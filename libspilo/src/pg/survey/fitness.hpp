@@ -7,6 +7,7 @@
 
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -29,6 +30,8 @@ class Fitness : Part {
   boost::asio::awaitable<std::string> check(TimePoint deadline);
   // The value of NodeView::lacks.
   const std::vector<std::string>& lacks() const noexcept { return lacks_; }
+  // The libraries of the databases whose use keeps a router's session from moving.
+  std::set<std::string> unknown_to_module() const;
 
  private:
   // The last attempt to read a catalog.

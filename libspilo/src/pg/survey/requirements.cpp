@@ -29,11 +29,22 @@ SELECT 'database', oid::text, datname::text,
        datname = current_database()
   FROM pg_database d, to_json(d) j WHERE datallowconn AND datconnlimit <> -2)";
 
-// 13 is the language C, and the objects of initdb have OIDs below 16384.
+// 13 is the language C, and the objects of initdb have OIDs below 16384. The rows `unknown` follow
+// the rules of libspilo/module/session_functions.c; a server without the module gives none.
 constexpr const char* database_requirements_sql = R"(
 SELECT 'path', current_setting('dynamic_library_path'), ''
 UNION
 SELECT 'library', probin, '' FROM pg_proc WHERE prolang = 13 AND oid >= 16384
+UNION
+SELECT 'unknown', file, '' FROM (
+  SELECT DISTINCT substring(probin FROM '[^/]*$') FROM pg_proc
+   WHERE prolang = 13 AND oid >= 16384 AND 'internal'::regtype <> ALL(proargtypes)
+     AND prorettype NOT IN ('language_handler'::regtype, 'fdw_handler'::regtype)
+     AND oid NOT IN (SELECT lanvalidator FROM pg_language
+                     UNION SELECT fdwvalidator FROM pg_foreign_data_wrapper)) l(file)
+ WHERE NOT (SELECT bool_or(file = known OR file ^@ (known || '-') OR file ^@ (known || '.'))
+   FROM regexp_split_to_table(current_setting('spilo.known_libraries', true) || ' ' ||
+                              current_setting('spilo.stateless_libraries', true), '[, ]+') known)
 UNION
 SELECT 'collation', coalesce(j ->> 'colllocale', j ->> 'colliculocale', j ->> 'collcollate'),
        c.oid::regcollation::text
@@ -84,6 +95,7 @@ Async<DatabaseRequirements> ask_database_requirements(Connection* connection, Ti
     const auto kind = rows->text(row, 0);
     if (kind == "path") out.library_path = rows->text(row, 1);
     if (kind == "library") out.libraries.emplace_back(rows->text(row, 1));
+    if (kind == "unknown") out.unknown_to_module.emplace_back(rows->text(row, 1));
     if (kind != "collation") continue;
 
     // PostgreSQL opens a locale at its first use. The server has quoted the collation's name.

@@ -35,6 +35,7 @@ struct ServerRequirements {
 struct DatabaseRequirements {
   std::string library_path;  // dynamic_library_path in this database
   std::vector<std::string> libraries;
+  std::vector<std::string> unknown_to_module;  // libraries that keep a session from moving
   std::vector<std::string> missing_locales;
 };
 
