@@ -2,12 +2,14 @@
 """drop_reports.py PORT SERVER_PORT: lets psql use a session that reports its state.
 
 It relays connections without TLS, and drops the reports. It prints a line for the first one.
+The paths of Unix sockets can stand in place of both ports.
 """
 import asyncio
 import contextlib
 import sys
 
 REPORT = b"~"
+OWN, SERVER = sys.argv[1:]
 first_report = asyncio.Event()
 
 
@@ -30,12 +32,20 @@ async def to_client(server: asyncio.StreamReader, client: asyncio.StreamWriter) 
 
 
 async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    server_reader, server_writer = await asyncio.open_connection("127.0.0.1", int(sys.argv[2]))
+    server_reader, server_writer = await (
+        asyncio.open_connection("127.0.0.1", int(SERVER))
+        if SERVER.isdigit()
+        else asyncio.open_unix_connection(SERVER)
+    )
     await asyncio.gather(to_server(reader, server_writer), to_client(server_reader, writer))
 
 
 async def main() -> None:
-    server = await asyncio.start_server(relay, "127.0.0.1", int(sys.argv[1]))
+    server = await (
+        asyncio.start_server(relay, "127.0.0.1", int(OWN))
+        if OWN.isdigit()
+        else asyncio.start_unix_server(relay, OWN)
+    )
     await first_report.wait()
     print("a report has arrived", flush=True)
     await server.serve_forever()
