@@ -18,6 +18,9 @@ CREATE TABLE accounts (owner text, side int, balance int);
 CREATE TABLE turnstile ();
 CREATE TABLE made.busy (n int);
 CREATE TABLE made.quiet (n int);
+CREATE TABLE made.payments (n bigint PRIMARY KEY);
+CREATE SEQUENCE made.tickets;
+GRANT ALL ON made.payments, made.tickets TO app;
 ALTER TABLE made.busy OWNER TO app;
 ALTER TABLE made.quiet OWNER TO app;
 GRANT ALL ON marks, accounts, turnstile TO app;
@@ -63,5 +66,8 @@ CREATE FUNCTION made.handler() RETURNS language_handler LANGUAGE c
 CREATE LANGUAGE plloose HANDLER made.handler;
 CREATE FUNCTION untrusted() RETURNS int LANGUAGE plloose AS 'BEGIN RETURN 1; END';
 -- A library without state can still act outside, as a client for HTTP does.
-CREATE OR REPLACE FUNCTION listed() RETURNS bool LANGUAGE c AS '$libdir/isn', 'weak_input_status';
-ALTER ROLE app SET spilo.stateless_libraries = isn;
+CREATE FUNCTION made.unknown(bigint) RETURNS bigint LANGUAGE c
+  AS '$libdir/dict_snowball', 'dsnowball_init';  -- it takes 0 for an empty list, and fails
+CREATE OR REPLACE FUNCTION listed() RETURNS bool LANGUAGE plpgsql
+  AS 'BEGIN RETURN made.unknown(0) > 0; EXCEPTION WHEN OTHERS THEN RETURN true; END';
+ALTER ROLE app SET spilo.stateless_libraries = dict_snowball;

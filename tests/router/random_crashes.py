@@ -20,6 +20,7 @@ from crashes import superuser
 from protocol_client import Client
 from session_states import expect, outcome
 from sessions import do, soon
+from witnesses import Witnesses
 
 DRIVERS = pathlib.Path(__file__).with_name("drivers")
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-cp", "/usr/share/java/postgresql.jar"]
@@ -255,7 +256,7 @@ def crash_successor(standbys: dict[str, Client], chance: random.Random) -> str:
     sys.exit("no standby is promoted")
 
 
-def crash(workers: list[Worker], chance: random.Random) -> str:
+def crash(workers: list[Worker], witnesses: Witnesses, chance: random.Random) -> str:
     (fault,) = chance.choices(list(FAULTS), [weight for weight, _ in FAULTS.values()])
     boots = FAULTS[fault][1]
     twice, in_place = boots and chance.random() < 0.2, not boots and chance.random() < 0.5
@@ -266,7 +267,11 @@ def crash(workers: list[Worker], chance: random.Random) -> str:
 
     for worker in workers:
         worker.busy.set()
+    witnesses.resume()
     await_progress(workers)
+    stalls = fault in ("lose_machine", "kill_node") and chance.random() < 0.25
+    if stalls:
+        witnesses.terminate_waiting_commit()
     time.sleep(chance.uniform(0, 0.05))
     do(f"{fault} {leader}")
     down = [leader] * boots + [crash_successor(standbys, chance) if twice else ""]
@@ -285,7 +290,7 @@ def crash(workers: list[Worker], chance: random.Random) -> str:
     for client in standbys.values():
         client.close()
     do("soon is_healthy")
-    return fault + " twice" * twice + " in place" * in_place
+    return fault + " twice" * twice + " in place" * in_place + " after a stall" * stalls
 
 
 def print_table(workers: list[Worker]) -> None:
@@ -308,18 +313,21 @@ def main() -> None:
         observer.ask(f"INSERT INTO accounts SELECT '{worker.owner}', unnest(ARRAY[-1, 1]), 0")
     observer.close()
 
+    witnesses = Witnesses()
     problems: list[str] = []
     while kinds.total() < count and not problems:
         first = next(numbers)
-        kinds[kind := crash(workers, chance)] += 1
+        kinds[kind := crash(workers, witnesses, chance)] += 1
         print(f"crash {kinds.total()}: {kind}", flush=True)
         verify(workers, first if kinds.total() < count else 0)
         problems = [f"{it.owner} {problem}" for it in workers for problem in it.problems]
+        problems += witnesses.problems()
     for worker in workers:
         worker.process.kill()
 
     print(f"seed {seed}, {time.time() - began:.0f} s:", dict(kinds))
     print_table(workers)
+    print(witnesses.summary())
     names = "repeated", "rolled_back", "committed", "unknown"
     print("interrupted requests:", {name: do(f"count_interrupted {name}") for name in names})
     if problems:
