@@ -1,9 +1,6 @@
 // Notices that the binaries of PostgreSQL were replaced while the server runs.
-#include <fmt/format.h>
-
 #include <atomic>
 #include <boost/asio/this_coro.hpp>
-#include <filesystem>
 
 #include "impl.hpp"
 #include "pg/base/disk_work.hpp"
@@ -17,14 +14,6 @@ struct BinaryCheck {
   std::string other;  // identifies the installed `postgres` if the server runs another file
   std::atomic<bool> complete = false;
 };
-
-std::string other_binary(const std::string& path, int server) {
-  std::error_code failed;
-  if (std::filesystem::equivalent(path, fmt::format("/proc/{}/exe", server), failed)) return {};
-  const auto file = std::filesystem::canonical(path, failed);
-  const auto time = std::filesystem::last_write_time(file, failed);
-  return failed ? "" : fmt::format("{} {}", file.string(), time.time_since_epoch().count());
-}
 
 }  // namespace
 
@@ -41,7 +30,7 @@ boost::asio::awaitable<void> Node::Impl::watch_installed_version() {
     const auto options = pg_options();
     const auto check = std::make_shared<BinaryCheck>();
     const auto look = [check, options, &time = clock, pid = status->node->postmaster_pid] {
-      check->other = other_binary(pg::Programs(options, time).full_path("postgres"), pid);
+      check->other = pg::Programs(options, time).other_binary(pid);
       check->complete = true;
     };
     const auto work = pg::start_disk_work(executor, look);

@@ -45,6 +45,7 @@
 #include "routers/router_access.hpp"
 #include "server/blocked_replay.hpp"
 #include "server/checkpoints.hpp"
+#include "server/library_check.hpp"
 #include "server/local_session.hpp"
 #include "server/login_check.hpp"
 #include "server/postmaster.hpp"
@@ -180,6 +181,8 @@ struct PgController::Impl final : Rejoin::Tasks {
   boost::asio::awaitable<void> finish_promotion(bool others_may_be_ahead);
   Async<void> check_unreplayed_wal(TimePoint deadline);
   Async<void> correct_parameters(bool removes_target, TimePoint deadline);
+  Async<void> reload_libraries(Duration timeout);
+  Async<void> restart_to_promote(std::string reason, TimePoint deadline);
   Async<void> forget_unreached(TimelineId first_free, TimePoint deadline);
   Async<void> restart_standby(std::optional<Following> wanted,
                               TimePoint deadline,
@@ -316,6 +319,7 @@ struct PgController::Impl final : Rejoin::Tasks {
                   log,
                   tell};
   LoginCheck logins{context, server_log};
+  LibraryCheck libraries{context};
   Fitness fitness{context};
   Checkpoints checkpoints{context};
   SilentReaders silent_readers{context};

@@ -1,6 +1,7 @@
 // Rules for a replica while another node holds the lock, and for the leader of a standby cluster.
 #include <array>
 
+#include "model/receiver_library.hpp"
 #include "model/replication_defaults.hpp"
 #include "rules/rules.hpp"
 
@@ -452,9 +453,12 @@ bool rejoin(Plan& plan) {
   // If the replica stays on an older timeline than its leader, the archive does not help it.
   const bool left_behind =
       plan.leads_standby || (leader != nullptr && plan.node->timeline < leader->timeline);
-  const bool restores =
-      !plan.node->restore_command.empty() && !left_behind && !plan.mem.ahead_of_primary;
-  const auto patience = restores ? archive_patience : streaming_patience;
+  // No wait brings such a server a stream, and commits may need it.
+  const bool needs_restart = cannot_load_receiver(*plan.node) && !plan.node->replays_own_log;
+  const bool restores = !plan.node->restore_command.empty() && !left_behind &&
+                        !plan.mem.ahead_of_primary && !needs_restart;
+  Duration patience = restores ? archive_patience : streaming_patience;
+  if (needs_restart) patience = 200ms;
   if (!still_lacks_stream(plan, patience)) return false;
   auto upstream = next_upstream(plan);
   auto name = plan.leads_standby ? upstream.name.str() : plan.cluster->leader->holder.str();

@@ -35,6 +35,16 @@ bool has_unknown_name(const std::filesystem::path& program) {
 
 }  // namespace
 
+std::string Programs::other_binary(pid_t server) const {
+  const auto installed = full_path("postgres");
+  std::error_code failed;
+  if (std::filesystem::equivalent(installed, fmt::format("/proc/{}/exe", server), failed))
+    return {};
+  const auto file = std::filesystem::canonical(installed, failed);
+  const auto time = std::filesystem::last_write_time(file, failed);
+  return failed ? "" : fmt::format("{} {}", file.string(), time.time_since_epoch().count());
+}
+
 std::string Programs::path(const std::string& name) const {
   const auto renamed = options_.bin_name.find(name);
   const auto& file = renamed != options_.bin_name.end() ? renamed->second : name;

@@ -1,6 +1,8 @@
 // PostgreSQL's programs: where they are, and their version.
 #pragma once
 
+#include <sys/types.h>
+
 #include <string>
 
 #include "pg/base/options.hpp"
@@ -16,6 +18,8 @@ class Programs {
   std::string path(const std::string& name) const;
   // Like path(), but valid in any working directory, even if PATH has relative entries.
   std::string full_path(const std::string& name) const;
+  // Identifies the installed `postgres` if the server runs another file. May wait for the disk.
+  std::string other_binary(pid_t server) const;
 
   // Asks the program `postgres` for its major version, which may be an unsupported one.
   Async<int> ask_major() const;

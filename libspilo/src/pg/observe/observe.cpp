@@ -113,6 +113,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   }
   observer.complete(view, *contact);
   if (contact->answered) server_module.report(view);
+  if (contact->answered && view.running()) libraries.look_after(view);
 
   if (!task_running) archive.end_own_wal_first(view);
   if (!task_running && view.role == NodeView::Role::replica && !view.streaming)

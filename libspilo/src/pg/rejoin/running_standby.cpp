@@ -5,6 +5,7 @@
 #include <csignal>
 
 #include "base/answer_due.hpp"
+#include "model/receiver_library.hpp"
 #include "rejoin/rejoin_task.hpp"
 #include "rejoin/stream_advice.hpp"
 #include "wal/log_end.hpp"
@@ -332,6 +333,12 @@ boost::asio::awaitable<bool> Rejoin::prepare_connection(ha::Upstream upstream) {
 Async<StandbyFate> Rejoin::repair_stream(const RunningStandby& standby) {
   const auto& task = standby.task;
   const auto* live = standby.live;
+  // A restart would resume a replay that a person has paused.
+  if (live != nullptr && cannot_load_receiver(*live) && !live->streaming && !live->replay_paused) {
+    log_.info("restarting PostgreSQL: it can't load the WAL receiver of its updated packages");
+    co_return StandbyFate::must_stop;
+  }
+
   const auto now = tasks_.followed_now();
   // If the upstream has removed the next WAL, it refuses each connection. Then none of them hangs.
   if (live != nullptr && is_idle(*live) && !standby.problem.needs_archive &&

@@ -46,7 +46,23 @@ Async<void> PgController::Impl::correct_parameters(bool removes_target, TimePoin
                  ? "the last primary had other parameters than this standby was started with"
                  : "this standby was started with a recovery target";
   }
+  co_return co_await restart_to_promote(reason, deadline);
+}
 
+// After an update of its packages, this server might lead without being able to archive, to serve a
+// logical consumer or to run PL/pgSQL. It also needs a WAL receiver to fetch its last WAL.
+Async<void> PgController::Impl::reload_libraries(Duration timeout) {
+  // A restart would remove the recovery target of a backup or of a rescue.
+  const auto& seen = observer.last();
+  if (!seen || seen->recovers_backup || seen->replay_paused) co_return Result<void>{};
+  const bool needed = co_await libraries.needs_restart_to_lead(answer_due());
+  if (co_await is_cancelled()) co_return Error(errc::cancelled);
+  if (!needed) co_return Result<void>{};
+  co_return co_await restart_to_promote("this standby can't load a library of its updated packages",
+                                        clock.now() + timeout);
+}
+
+Async<void> PgController::Impl::restart_to_promote(std::string reason, TimePoint deadline) {
   log.info("{}: restarting PostgreSQL before its promotion", reason);
   auto wanted = followed_now();
   // At its start, PostgreSQL chooses the archive's newest timeline, which may be another cluster's. So
@@ -217,6 +233,9 @@ Async<void> PgController::Impl::set_first_sync_names(SyncNames names, TimePoint 
 Async<void> PgController::Impl::promote(ha::Task task) {
   const auto checked = co_await check_unreplayed_wal(answer_due(30s));
   if (checked.has_error()) co_return checked.error().in("promote");
+  const Duration timeout = task.timeout > Duration{} ? task.timeout : options.pg_ctl_timeout;
+  const auto reloaded = co_await reload_libraries(timeout);
+  if (reloaded.has_error()) co_return reloaded.error().in("promote");
   const auto fetched = co_await fetch_last_wal(task);
   if (fetched.has_error()) co_return fetched.error();
   if (!options.pre_promote.empty()) {
@@ -226,8 +245,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     if (ready.has_error()) co_return ready.error();
   }
 
-  const auto deadline =
-      clock.now() + (task.timeout > Duration{} ? task.timeout : options.pg_ctl_timeout);
+  const auto deadline = clock.now() + timeout;
   const auto restarted = co_await restart_before_promotion(&task, deadline);
   if (restarted.has_error()) co_return restarted.error().in("promote");
 
