@@ -91,6 +91,10 @@ Exit why(App& app, const VerbOptions& options) {
   else
     print_story(app, story, options.extended);
   auto of_cluster = overview.outage();
+  // A rule can decide as usual although its agent can't read the server's answer.
+  for (const auto& member : members)
+    if (!member.configuration_problem.empty())
+      of_cluster += fmt::format("Now: {}: {}\n", member.name.str(), member.configuration_problem);
   for (const char* key : {"vacant_zones", "zone_problem", "upgrade"})
     if (const auto text = picture.document.get_string(key); !text.empty())
       of_cluster.insert(0, "Now: " + text + "\n");

@@ -284,6 +284,45 @@ TEST_CASE("slot files: a slot stays in a LATIN1 database whose name is not ASCII
   CHECK(a.logged.find("dropped logical slot") == std::string::npos);
 }
 
+TEST_CASE("slot files: a name in another encoding is observed, and leads back to its database") {
+  Bench bench;
+  Node a(bench, "n1");
+  const char* encoding = "UTF8";
+  SUBCASE("the agent's database has UTF-8") {}
+  SUBCASE("it has SQL_ASCII") {
+    encoding = "SQL_ASCII";
+  }
+  SUBCASE("it has an encoding with several bytes") {
+    encoding = "EUC_JP";
+  }
+  a.options.initdb = {{"encoding", encoding}, {"locale", "C"}};
+  DynamicConfig dynamic;
+  use_logical_wal(a, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE DATABASE latin ENCODING LATIN1 LOCALE 'C' TEMPLATE template0"));
+  const auto sql_in = [&](const std::string& database, const std::string& statement) {
+    pg::ConnectParams params;
+    params.set("host", "127.0.0.1").set("port", std::to_string(a.options.port));
+    params.set("user", a.options.superuser.username).set("password", a.options.superuser.password);
+    params.set("dbname", database).set("options", "-c spilo.internal=on");
+    return run(bench.io, pg::query_once(bench.clock, params, statement, bench.clock.now() + 50s));
+  };
+  REQUIRE_OK(sql_in("latin", "CREATE DATABASE \"caf\xE9\""));
+  REQUIRE_OK(sql_in("caf\xE9", "SELECT pg_create_logical_replication_slot('reader', 'pgoutput')"));
+
+  const auto view = a.observe();
+  CHECK(view.problem == "");
+  REQUIRE(view.logical_slots.size() == 1);
+  const auto stored = json::parse(json::dump(view.logical_slots[0].database)).value();
+  SlotPlan plan;
+  plan.logical = {{.name = "second", .database = stored.scalar_text(), .plugin = "pgoutput"}};
+  REQUIRE(a.observe_until([&](const NodeView& now) {
+    REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, bench.clock.now() + 60s)));
+    return now.logical_slots.size() == 2;
+  }));
+  CHECK(a.last.logical_slots[0].database == a.last.logical_slots[1].database);
+}
+
 TEST_CASE("slot files: a changed setting moves a slot to another database, a rename does not") {
   Bench bench;
   Node a(bench, "n1");

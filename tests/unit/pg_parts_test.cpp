@@ -286,8 +286,9 @@ TEST_CASE("settings that wait for a restart: in the files, and on the next comma
     return name == "port" ? std::optional<std::string>("5433") : std::nullopt;
   };
   pending.take(
-      R"([{"n": "port", "v": "5432", "p": false}, {"n": "work_mem", "v": "4MB", "p": false},
-          {"n": "shared_buffers", "v": "16MB", "p": true, "f": "32MB"}])",
+      *json::parse(
+          R"([{"n": "port", "v": "5432", "p": false}, {"n": "work_mem", "v": "4MB", "p": false},
+          {"n": "shared_buffers", "v": "16MB", "p": true, "f": "32MB"}])"),
       next_value,
       t0);
   CHECK(json::dump(pending.reasons()) ==
@@ -297,7 +298,7 @@ TEST_CASE("settings that wait for a restart: in the files, and on the next comma
   CHECK(!pending.is_due(t0 + 1s));
   pending.note_load("later", false);
   CHECK(pending.is_due(t0 + 1s));
-  pending.take("[]", next_value, t0 + 1s);
+  pending.take(json::Value::array(), next_value, t0 + 1s);
   CHECK(pending.reasons().is_null());
 }
 

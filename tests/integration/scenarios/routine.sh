@@ -133,6 +133,19 @@ scenario_overrides() {
   check "doctor finds it" soon doctor_finds 'overridden-setting.*shared_buffers'
 }
 
+# The new function replaces a part of the observation with a text that is not JSON.
+scenario_unreadable_answer() {
+  shared_cluster
+  need "the answer changes" sql "$OLD" "
+    create function pg_catalog.spoil(text, name, json) returns text language sql as 'select chr(123)';
+    create aggregate pg_catalog.json_object_agg(name, json) (sfunc = spoil, stype = text)"
+  sql "$OLD" "select pg_terminate_backend(pid) from pg_stat_activity
+    where application_name = 'libspilo'" >/dev/null
+  check "why shows the leader's error" soon ctl_shows why "Now: $OLD: [^:]*can't read.*not JSON"
+  need "the answer changes back" sql "$OLD" "drop function pg_catalog.spoil cascade"
+  check "the error ends" soon eval '! ctl_shows list "not JSON"'
+}
+
 has_no_task() { http GET "${REST_PORT[$1]}" /patroni && [[ $HTTP_BODY != *'"task"'* ]]; }
 waits_for_file() { [[ $(ps -o state= -p "$(pgrep -P "$1" -f startup)") == S ]]; }
 stop_in_recovery() { # stop_in_recovery [SIGNAL]: with HUP, the recovery goes on before the stop

@@ -23,6 +23,7 @@
 #include <cstdlib>
 #include <set>
 
+#include "base/foreign_bytes.hpp"
 #include "base/probe.hpp"
 #include "os/account.hpp"
 #include "os/forks.hpp"
@@ -381,6 +382,7 @@ Async<std::unique_ptr<Connection>> Connection::open(Clock& clock,
     if (opened.has_value() || sqlstate_in(opened.error().detail()) != "28000") co_return opened;
   }
   const auto where = wanted.where();
+  if (const auto* database = wanted.find("dbname")) wanted.set("dbname", original_bytes(*database));
   if (const auto* account = assumed_account()) {
     const auto used = use_files_of(*account, wanted);
     if (used.has_error()) co_return used.error().in("connect to PostgreSQL at " + where);

@@ -55,4 +55,7 @@ inline constexpr std::array<std::pair<const char*, const char*>, 4> keepalive_op
 // these can be the default of the cluster, a role or a database.
 inline constexpr const char* isolation_option = "-c default_transaction_isolation=read\\ committed";
 
+// The client_encoding of the agent's sessions, which converts nothing: see foreign_bytes.hpp.
+inline constexpr const char* unconverted = "SQL_ASCII";
+
 }  // namespace spilo::pg

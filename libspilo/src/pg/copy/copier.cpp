@@ -264,7 +264,8 @@ CommandOptions Copier::arguments(const DirectoryMethod& method,
   if (!upstream.conn_url.empty()) {
     const auto params = others_.params_for(upstream, options_.replication);
     for (const auto& [key, value] : params.all())
-      if (key != "password" && key != "sslpassword") pairs.emplace_back(key, value);
+      if (key != "password" && key != "sslpassword" && key != "client_encoding")
+        pairs.emplace_back(key, value);
   }
   out.emplace_back("connstring", conninfo_text(pairs));
   return out;

@@ -7,6 +7,7 @@
 #include "base/answer_due.hpp"
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "base/foreign_bytes.hpp"
 #include "core/comma_list.hpp"
 #include "core/numbers.hpp"
 #include "model/codec.hpp"
@@ -181,11 +182,23 @@ Lsn to_lsn(std::string_view text) {
   return parse_lsn(text).value_or(Lsn{});
 }
 
-std::vector<WalSender> wal_senders(std::string_view text) {
+// A part that can't be read must fail the whole observation. Without it, the server would seem to
+// have no standbys or no slots.
+Result<void> check_json_columns(const Rows& rows) {
+  for (const auto column : {senders, slots, awaited, settings_json})
+    if (const auto parsed = parse_server_json(rows.text(0, column)); parsed.has_error())
+      return parsed.error();
+  return {};
+}
+
+// Call check_json_columns() first.
+json::Value json_in(const Rows& rows, Column column) {
+  return parse_server_json(rows.text(0, column)).value();
+}
+
+std::vector<WalSender> wal_senders(const json::Value& answer) {
   std::vector<WalSender> out;
-  if (text.empty()) return out;
-  const auto parsed = json::parse(text);
-  const auto* rows = parsed.has_value() ? parsed->as_array() : nullptr;
+  const auto* rows = answer.as_array();
   if (rows == nullptr) return out;
   for (const auto& row : *rows) {
     WalSender sender;
@@ -257,6 +270,7 @@ Async<void> Observer::ask_connection(Connection* connection, NodeView* view, Tim
                                 options_.port,
                                 rows->text(0, Column::system_id),
                                 view->system_id.str()));
+  if (const auto readable = check_json_columns(*rows); readable.has_error()) co_return readable;
   take_answer(*rows, *view, with_settings);
   if (view->role == NodeView::Role::replica) {
     // Only pg_stat_wal_receiver shows a standby's timeline. Without a WAL receiver, no SQL function
@@ -328,10 +342,10 @@ void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings)
   configuration_.note_server_version(view.server_version);
   view.start_time = rows.text(0, Column::start_time);
   view.restore_command = rows.text(0, Column::restore_command);
-  view.wal_senders = wal_senders(rows.text(0, Column::senders));
+  view.wal_senders = wal_senders(json_in(rows, Column::senders));
   take_sync_names(rows, view, with_settings);
   take_slots(rows, view);
-  silent_readers_.free_checkpoint(rows.text(0, Column::awaited));
+  silent_readers_.free_checkpoint(json_in(rows, Column::awaited));
   view.flushed = replica ? Lsn{} : to_lsn(rows.text(0, Column::flushed));
   view.waits_for_disk = rows.is_true(0, Column::waits_for_disk);
   view.gate_open = rows.is_true(0, Column::gate_open);
@@ -380,8 +394,8 @@ void Observer::take_sync_names(const Rows& rows, NodeView& view, bool with_setti
 void Observer::take_slots(const Rows& rows, NodeView& view) {
   view.awaited_slots = split_list(rows.text(0, Column::standby_slots), " \t\"");
   view.synchronizes_slots = rows.is_true(0, Column::synchronizes_slots);
-  const auto parsed = json::parse(rows.text(0, Column::slots));
-  const auto* all = parsed.has_value() ? parsed->as_object() : nullptr;
+  const auto parsed = json_in(rows, Column::slots);
+  const auto* all = parsed.as_object();
   if (all == nullptr) return;
   for (const auto& [name, about] : *all) {
     const auto* logical = about.as_array();
@@ -500,7 +514,7 @@ void Observer::take_settings(const Rows& rows, NodeView& view, bool with_setting
     const auto next_value = [this](const std::string& name) {
       return configuration_.on_command_line(name);
     };
-    pending_.take(rows.text(0, Column::settings_json), next_value, clock_.now());
+    pending_.take(json_in(rows, Column::settings_json), next_value, clock_.now());
     settings_of_ = view.postmaster_pid;
     has_module_ = rows.is_true(0, Column::has_module);
   }

@@ -44,7 +44,7 @@ ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_ti
   auto out = local_login(options_, file);
   if (is_private()) out.set("host", private_socket_);
   out.set("application_name", "libspilo");
-  out.set("client_encoding", "UTF8");
+  out.set("client_encoding", unconverted);
   // Since PostgreSQL 17, a login trigger that fails or hangs could lock the agent out.
   const int major = major_of_data(options_.data_dir);
   const bool has_login_triggers = major >= 17;

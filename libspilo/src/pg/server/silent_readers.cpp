@@ -94,9 +94,8 @@ Async<void> SilentReaders::prepare(Stop stop, TimePoint deadline) {
   co_return Result<void>{};
 }
 
-void SilentReaders::free_checkpoint(std::string_view awaited) {
-  const auto parsed = json::parse(awaited);
-  const auto* walsenders = parsed.has_value() ? parsed->as_object() : nullptr;
+void SilentReaders::free_checkpoint(const json::Value& awaited) {
+  const auto* walsenders = awaited.as_object();
   if (walsenders == nullptr) return;
   for (const auto& [slot, pid] : *walsenders) {
     log_.warning(

@@ -53,7 +53,7 @@ class SilentReaders : Part {
   Async<void> prepare(Stop stop, TimePoint deadline);
   // Ends the walsenders that the checkpointer waits for. `awaited`: their process ids by the names
   // of their slots, as a JSON object. Empty: there are none.
-  void free_checkpoint(std::string_view awaited);
+  void free_checkpoint(const json::Value& awaited);
   // Waits until the postmaster has ended. Meanwhile ends the connections of readers that delay
   // this. False: the deadline has passed, or the wait was cancelled.
   // Tells `observer` when the last walsender has ended: the lock need not wait for the archiver.

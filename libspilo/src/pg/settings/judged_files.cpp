@@ -15,6 +15,7 @@
 
 #include "base/answer_due.hpp"
 #include "base/files.hpp"
+#include "base/foreign_bytes.hpp"
 #include "base/warn_of.hpp"
 #include "core/comma_list.hpp"
 #include "model/postgresql_keys.hpp"
@@ -174,8 +175,9 @@ Async<void> Configuration::leave_out_refused(TimePoint deadline) {
   if (known != nullptr && known->is_object())
     for (const auto& [name, value] : *known->as_object())
       text += conf_line(name, value.scalar_text());
-  const auto lines = json::parse(answer->text(0, 2));
-  if (lines.has_error() || !lines->is_array()) co_return Result<void>{};
+  const auto lines = parse_server_json(answer->text(0, 2));
+  if (lines.has_error()) co_return lines.error();
+  if (!lines->is_array()) co_return Result<void>{};
   for (const auto& line : *lines->as_array())
     text += conf_line((*line.as_array())[0].scalar_text(), (*line.as_array())[1].scalar_text());
   DiskWriter::Files files = [&] {
@@ -265,7 +267,9 @@ Async<void> Configuration::judge(bool complain) {
   const bool same_start = before.get_string("started") == started;
   const auto* known = before.find("parameters");
   auto parameters = json::Value::object();
-  if (const auto found = json::parse(rows->text(0, 5)); found.has_value() && found->is_object())
+  const auto found = parse_server_json(rows->text(0, 5));
+  if (found.has_error()) co_return found.error().in("look at the configuration files");
+  if (found->is_object())
     for (const auto& [name, value] : *found->as_object()) {
       const bool kept = same_start && known != nullptr && proven_by_start(name);
       const auto text = kept ? known->get_string(name) : value.scalar_text();

@@ -16,12 +16,11 @@ void PendingRestart::note_load(std::string_view loaded, bool asked) {
 // Finds the settings that a restart would change. PostgreSQL reports only changes in its
 // configuration files. It does not know the command line of the next start, so this function
 // compares the values on that command line itself.
-void PendingRestart::take(std::string_view text, const NextValue& next_value, TimePoint now) {
+void PendingRestart::take(const json::Value& answer, const NextValue& next_value, TimePoint now) {
   stale_ = false;
   read_at_ = now;
   reasons_ = json::Value();
-  const auto parsed = json::parse(text);
-  const auto* rows = parsed.has_value() ? parsed->as_array() : nullptr;
+  const auto* rows = answer.as_array();
   if (rows != nullptr) {
     for (const auto& row : *rows) {
       const auto name = row.get_string("n");

@@ -20,8 +20,8 @@ class PendingRestart {
   // Whether the next observation must read the settings again.
   bool is_due(TimePoint now) const;
   void ask_again() noexcept { stale_ = true; }
-  // `text`: the server's answer to the query for its settings, as JSON.
-  void take(std::string_view text, const NextValue& next_value, TimePoint now);
+  // `answer`: the server's answer to the query for its settings.
+  void take(const json::Value& answer, const NextValue& next_value, TimePoint now);
   // `loaded`: when the server last reloaded its configuration. `asked`: true if the same query has
   // also returned the settings, so that they are up to date.
   void note_load(std::string_view loaded, bool asked);

@@ -9,6 +9,7 @@
 
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "base/foreign_bytes.hpp"
 #include "core/comma_list.hpp"
 #include "core/lines.hpp"
 #include "model/postgresql_keys.hpp"
@@ -382,7 +383,7 @@ bool describes_target(std::string_view name) {
 }
 
 std::string conf_line(std::string_view name, std::string_view value) {
-  return fmt::format("{} = {}\n", name, quoted(value));
+  return fmt::format("{} = {}\n", name, quoted(std::string_view(original_bytes(value))));
 }
 
 std::string included_conf(const PgOptions& options) {

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/foreign_bytes.hpp"
 #include "routers/router_database.hpp"
 
 namespace spilo::pg {
@@ -106,11 +107,7 @@ Async<json::Value> survey_backends(Clock& clock, ConnectParams login, TimePoint 
       backends_sql, fmt::arg("database", router_database), fmt::arg("trusted", owned_by_superuser));
   const auto rows = co_await (*session)->query(std::move(sql), deadline);
   if (rows.has_error()) co_return rows.error();
-  // Names can have the encoding of any database.
-  std::string text(rows->text(0, 0));
-  for (auto at = json::first_bad_utf8(text); at != text.npos; at = json::first_bad_utf8(text))
-    text[at] = '?';
-  auto backends = json::parse(text);
+  auto backends = parse_server_json(rows->text(0, 0));
   if (backends.has_error()) co_return backends.error();
 
   auto document = json::Value::object();
@@ -121,7 +118,7 @@ Async<json::Value> survey_backends(Clock& clock, ConnectParams login, TimePoint 
 Async<json::Value> survey_usage(Clock& clock, ConnectParams login, TimePoint deadline) {
   const auto rows = co_await query_once(clock, std::move(login), usage_sql, deadline);
   if (rows.has_error()) co_return rows.error();
-  co_return json::parse(rows->text(0, 0));
+  co_return parse_server_json(rows->text(0, 0));
 }
 
 }  // namespace spilo::pg

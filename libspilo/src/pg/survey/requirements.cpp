@@ -55,7 +55,6 @@ SELECT 'collation', coalesce(j ->> 'colllocale', j ->> 'colliculocale', j ->> 'c
 }  // namespace
 
 ConnectParams login_for_requirements(ConnectParams usual) {
-  usual.set("client_encoding", "SQL_ASCII");
   usual.set("options",
             *usual.find("options") +
                 " -c session_preload_libraries= -c local_preload_libraries= -c jit=off");

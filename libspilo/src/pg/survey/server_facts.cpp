@@ -6,6 +6,7 @@
 
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "base/foreign_bytes.hpp"
 #include "core/comma_list.hpp"
 #include "model/session_timeouts.hpp"
 #include "server/local_session.hpp"
@@ -112,7 +113,7 @@ std::optional<ConnectParams> survey_login(const PgOptions& options) {
   if (!file || version.has_error()) return std::nullopt;
 
   auto out = local_login(options, *file);
-  out.set("application_name", "libspilo doctor").set("client_encoding", "UTF8");
+  out.set("application_name", "libspilo doctor").set("client_encoding", unconverted);
   out.set(
       "options",
       internal_session_options(std::atoi(version->c_str())) +
@@ -127,7 +128,7 @@ Async<ServerFacts> survey_server(Clock& clock, ConnectParams login, TimePoint de
   const auto rows = co_await query_once(clock, std::move(login), survey_query, deadline);
   if (rows.has_error()) co_return rows.error();
 
-  const auto answer = json::parse(rows->text(0, 0));
+  const auto answer = parse_server_json(rows->text(0, 0));
   if (answer.has_error()) co_return answer.error();
   co_return server_facts_in(*answer);
 }

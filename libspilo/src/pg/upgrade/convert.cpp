@@ -4,6 +4,7 @@
 #include <memory>
 
 #include "base/files.hpp"
+#include "base/foreign_bytes.hpp"
 #include "base/long_disk_work.hpp"
 #include "net/seal.hpp"
 #include "pg/datadir/control_file.hpp"
@@ -103,7 +104,7 @@ Async<void> renew_slots(const UpgradeWork& work, Sessions sessions) {
       "SELECT database, slot_name, plugin, to_json(s) FROM pg_replication_slots s");
   if (logical.has_error()) co_return logical.error();
   for (std::size_t row = 0; row < logical->size(); ++row) {
-    const auto slot = json::parse(logical->text(row, 3));
+    const auto slot = parse_server_json(logical->text(row, 3));
     if (slot.has_error()) co_return slot.error();
     const auto sql = fmt::format(
         "SELECT pg_drop_replication_slot({0}); "

@@ -11,6 +11,7 @@
 #include <filesystem>
 
 #include "base/files.hpp"
+#include "base/foreign_bytes.hpp"
 #include "base/long_disk_work.hpp"
 #include "base/programs.hpp"
 #include "datadir/places.hpp"
@@ -185,7 +186,7 @@ Async<void> NewServer::create(Sessions old) {
                                 row->text(0, 2)));
   const auto control = read_control_file(space.data());
   if (control.has_error()) co_return control.error();
-  const auto database = json::parse(row->text(0, 0));
+  const auto database = parse_server_json(row->text(0, 0));
   if (database.has_error()) co_return database.error();
   auto initdb = program("initdb");
   initdb.arg("--pgdata=" + space.fresh()).arg("--username=" + superuser());

@@ -35,8 +35,7 @@ Async<Rows> Sessions::ask(std::string sql, std::string database, std::string set
   if (!database.empty()) params.set("dbname", database);
   params.set("application_name", "libspilo upgrade");
   params.set("options", upgrade_session_options(major_) + " " + settings);
-  // Names of databases pass unchanged, whatever their encoding is.
-  params.set("client_encoding", "SQL_ASCII");
+  params.set("client_encoding", unconverted);
   const auto connection = co_await Connection::open(clock_, params, clock_.now() + 30s);
   if (connection.has_error()) co_return connection.error();
   co_return co_await (*connection)->query(std::move(sql), clock_.now() + 24h);

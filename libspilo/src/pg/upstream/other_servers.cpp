@@ -188,6 +188,7 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
           internal_session_options(programs_.major()) + " " + isolation_option +
               " -c synchronous_commit=local" + (superuser ? " -c role=none" : "") +
               (superuser && programs_.major() >= 17 ? " -c event_triggers=off" : ""));
+  out.set("client_encoding", unconverted);
   out.set("connect_timeout", "10");
   for (const auto& [key, value] : keepalive_options) out.set(key, value);
   return out;
