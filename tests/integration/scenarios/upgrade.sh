@@ -153,14 +153,21 @@ scenario_upgrade_refused() {
   check "a real run names it, too" ctl_named callbacks
   shop "$OLD" -c "drop table callbacks"
 
-  need "a logical slot" sql "$OLD" "select from pg_create_logical_replication_slot('feed', 'test_decoding')"
   need "a view on a column that the new version lacks" shop "$OLD" -c "create view checkpoints as select checkpoints_timed from pg_stat_bgwriter"
+  check_names checkpoints_timed public.checkpoints
+  shop "$OLD" -c "drop view checkpoints"
+
+  need "a view that needs the old version of an extension" shop "$OLD" -c "create extension pg_stat_statements version '1.7';
+    create view timings as select total_time from pg_stat_statements"
+  upgrade_succeeds --check
+  shop "$OLD" -c "drop extension pg_stat_statements cascade"
+
+  need "a logical slot" sql "$OLD" "select from pg_create_logical_replication_slot('feed', 'test_decoding')"
   # Debian's build has an older ICU than the new version. That of conda-forge has none.
   has_icu() { [[ ${PROGRAMS_15:-} = /usr/lib/* ]]; }
   ! has_icu || need "an index with a collation of ICU" shop "$OLD" -c 'create index on stock ((amount::text) collate "de-x-icu")'
   upgrade_succeeds --check
   check "it notes the slot that will be lost" ctl_named feed
-  check "it notes the view" ctl_named checkpoints_timed
   ! has_icu || check "it notes the collation" ctl_named "de-x-icu changes its version in database shop"
   still_as_before "$server"
 }

@@ -128,12 +128,13 @@ class Examination {
     if (done.has_error()) co_return done;
     count(co_await look_for_extensions(server.sessions()));
     count(co_await load_libraries(server.sessions()));
-    if (work_.leads()) {
-      count(co_await compare_collations(server.sessions()));
-      count(co_await try_schema(server));
-    }
+    if (work_.leads()) count(co_await compare_collations(server.sessions()));
 
     done = co_await server.stop();
+    if (done.has_value() && work_.leads()) {
+      count(co_await try_schema(server));
+      done = co_await server.stop();
+    }
     const bool goes_on = work_.leads() && !work_.record.only_check && found.report.problems.empty();
     if (done.has_value() && goes_on) done = co_await server.create(old_);
     co_return done;
@@ -334,11 +335,14 @@ class Examination {
     co_return Result<void>{};
   }
 
-  // pg_upgrade --check does not find a view that uses a removed function, for example. But an
-  // extension may be restored in another way during the real upgrade, so errors are only notes.
+  // pg_upgrade --check does not find a view that uses a removed function, for example. The trial
+  // restores the schema in pg_upgrade's own mode, in which each extension keeps its old version.
   Async<void> try_schema(NewServer& server) {
+    const auto started = co_await server.start(NewServer::Access::upgrade);
+    if (started.has_error()) co_return started;
     const auto file = work_.space.path("schema.sql");
     auto dump = server.program("pg_dumpall");
+    dump.arg("--binary-upgrade");
     dump.arg("--schema-only").arg("--no-tablespaces").arg("--no-subscriptions").arg("--no-sync");
     dump.arg("--no-role-passwords").arg("--quote-all-identifiers").arg("--lock-wait-timeout=10s");
     dump.arg("--no-password").arg("--file=" + file).arg("--dbname=" + old_.conninfo());
@@ -351,9 +355,16 @@ class Examination {
     const auto limit = work_.clock.now() + std::chrono::hours(24);
     auto outcome = co_await server.run(dump);
     if (outcome.has_value()) outcome = co_await run_program(work_.clock, restore, limit, hear);
-    if (outcome.has_error() || !outcome->ok())
-      warn("the schema could not be tried on the new version: {}",
-           outcome.has_error() ? outcome.error().detail() : outcome->last_words());
+    if (outcome.has_error() || !outcome->ok()) {
+      const auto why = outcome.has_error() ? outcome.error().detail() : outcome->last_words();
+      // DDL blocks the dump, and an upgrade that terminates running work must not wait for it.
+      if (!work_.record.only_check && work_.record.spares == Spares::nothing)
+        warn("the schema could not be tried on the new version: {}", why);
+      else
+        problem(
+            "the schema could not be tried on the new version: {}. If DDL runs, try again later",
+            why);
+    }
 
     std::vector<std::string> errors;
     std::set<std::string> seen;
@@ -362,11 +373,9 @@ class Examination {
       if (!line.ends_with("already exists") && seen.insert(line).second) errors.push_back(line);
     }
     if (!errors.empty())
-      warn(
-          "the upgrade will probably roll back, because PostgreSQL {} refuses a part of the "
-          "schema:\n{}",
-          work_.record.to,
-          fmt::join(errors, "\n"));
+      problem("PostgreSQL {} refuses a part of the schema. Change or drop these objects:\n{}",
+              work_.record.to,
+              fmt::join(errors, "\n"));
     co_return Result<void>{};
   }
 
