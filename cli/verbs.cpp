@@ -89,7 +89,7 @@ class Builder {
   }
   void running_work(CLI::App& sub) {
     auto& v = line_.verb;
-    wait_for_work(sub, "how long to wait for DDL and index builds (600)");
+    wait_for_work(sub, "how long to wait for DDL, dumps and long writers (600)");
     auto* spares =
         sub.add_flag("--no-terminate", v.no_terminate, "also wait for each long transaction");
     sub.add_flag("--terminate", v.terminate, "do not wait, and terminate running work")

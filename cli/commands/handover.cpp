@@ -109,8 +109,9 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
                "changed: repeat the command.");
 
   const InterruptNotice notice(request_goes_on, app.compat());
-  SparedWork work(cluster,
-                  options.work_wait_s ? patience_in(app, options) : Patience{Spares::nothing, {}});
+  auto patience = options.work_wait_s ? patience_in(app, options) : Patience{Spares::nothing, {}};
+  patience.for_long_jobs = false;
+  SparedWork work(cluster, patience);
   const bool stops_now = is_switchover && !request.at && !request.no_wait && !app.compat();
   const auto* leader = stops_now ? picture.view.member(NodeName(request.leader)) : nullptr;
   HandoverReport outcome;

@@ -116,7 +116,7 @@ void describe_reboot(CLI::App& command, RebootOptions& options) {
   command
       .add_option("--wait",
                   options.wait_seconds,
-                  "Seconds to wait for the machines, and for DDL and index builds; default: 600")
+                  "Seconds to wait for the machines, and for running work; default: 600")
       ->check(CLI::Range(0, 1'000'000).description(""));
   auto* spares = command.add_flag(
       "--no-terminate", options.no_terminate, "Also wait for each long transaction");

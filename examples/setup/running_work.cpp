@@ -20,7 +20,7 @@ struct OwnMember {
   control::Cluster cluster;
   const spilo::ClusterView view;
   const spilo::Member own;
-  control::SparedWork work{cluster, {spilo::Spares::nothing, {}}};
+  control::SparedWork work{cluster, {spilo::Spares::nothing, {}, false}};
 };
 
 }  // namespace
@@ -32,10 +32,12 @@ Words work_troubles(const std::string& name, const RebootOptions& options) try {
   if (auto lost = control::logins_lost_by_restart(node.cluster, node.view, node.own); !lost.empty())
     out.push_back(std::move(lost));
 
-  const auto spares = control::patience_of(options.no_terminate, options.terminate, {}).spares;
+  control::SparedWork spared(node.cluster,
+                             control::patience_of(options.no_terminate, options.terminate, {}),
+                             std::chrono::steady_clock::now() - options.began);
   for (const auto& member : node.view.members) {
     if (member.name != node.own.name && !control::is_leader(member, node.view)) continue;
-    if (const auto work = node.work.look(member).spared_by(spares); !work.empty())
+    if (const auto work = spared.obstacle(member); !work.empty())
       out.push_back(fmt::format("{} still runs {}", member.name.str(), work));
   }
   return out;

@@ -347,6 +347,12 @@ Async<RunningWork> PgController::running_work(TimePoint deadline) {
   co_return co_await self->work_check.running_work(deadline);
 }
 
+Async<std::vector<LongJob>> PgController::long_jobs(TimePoint deadline) {
+  const auto self = impl_;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  co_return co_await self->work_check.long_jobs(deadline);
+}
+
 Async<std::string> PgController::check_work(Spares spares) {
   const auto self = impl_;
   co_await asio::this_coro::throw_if_cancelled(false);

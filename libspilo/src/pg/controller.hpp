@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 
+#include "model/long_jobs.hpp"
 #include "model/running_work.hpp"
 #include "pg/base/options.hpp"
 #include "ports/postgres.hpp"
@@ -109,6 +110,7 @@ class PgController final : public Postgres {
   std::vector<std::string> unknown_to_module() const;
 
   Async<RunningWork> running_work(TimePoint deadline);
+  Async<std::vector<LongJob>> long_jobs(TimePoint deadline);
   // Call this before a planned stop. Fails with `cancelled` if the server has work that the stop must
   // spare. Otherwise returns RunningWork::all.
   Async<std::string> check_work(Spares spares);

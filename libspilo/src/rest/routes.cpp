@@ -83,7 +83,7 @@ constexpr std::array table = {
           Action::health_check,
           authorised,
           "the [running work](../operating.md#running-work) that a stop would terminate (`ddl`, "
-          "`all`), and what the last planned stop has terminated",
+          "`all`, `jobs`), and what the last planned stop has terminated",
           "200"},
     Route{"GET",
           "logins",

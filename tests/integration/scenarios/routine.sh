@@ -55,6 +55,16 @@ scenario_running_work() {
   check "the last line says so" last_line_has "^Terminated on $OLD: .*locker"
 
   shared_cluster
+  replicas
+  in_background writer "insert into items select 2 from pg_sleep(600)"
+  OLD=$REPLICA in_background pg_dump "select pg_sleep(600)"
+  OLD=$REPLICA need "both are long" soon is_long pg_dump
+  check "a restart spares a writer" ctl_says 3 restart demo "$OLD" --force --wait 0
+  check "and names it" last_line_has '"writer", a writer'
+  check "a dump on a replica, too" ctl_says 3 restart demo "$REPLICA" --force --wait 0
+  check "a switchover waits for neither" ctl_says 0 switchover --force --wait 0
+
+  shared_cluster
   in_background report "select pg_sleep(600)"
   need "it is long" soon is_long report
   check "--no-terminate spares it" ctl_says 3 restart demo "$OLD" --force --no-terminate --wait 0

@@ -158,11 +158,22 @@ UpgradeReport MajorUpgrade::run(const ClusterView& before, bool only_check) {
   }
   const auto* leader = before.member(NodeName(holder(before)));
   if (only_check || leader == nullptr) return begin_and_follow(last.id, only_check);
-  return begin_after_work(*leader, last.id);
+  return begin_after_work(before, *leader, last.id);
 }
 
-UpgradeReport MajorUpgrade::begin_after_work(const Member& leader, std::string last_id) {
+UpgradeReport MajorUpgrade::begin_after_work(const ClusterView& view,
+                                             const Member& leader,
+                                             std::string last_id) {
   SparedWork work(cluster_, patience);
+  // Dumps often run on a replica. Its other queries do not delay an upgrade.
+  SparedWork of_replicas(cluster_, {Spares::nothing, patience.wait});
+  try {
+    for (const auto& member : view.members)
+      if (patience.for_long_jobs && member.name != leader.name) of_replicas.await(member);
+  } catch (const Stop& refusal) {
+    return {{refusal.code(), refusal.message(), {}, refusal.reason()}};
+  }
+
   Record record;
   auto report = work.around(leader, [&]() -> Report {
     spares_ = work.for_agent();

@@ -43,7 +43,9 @@ class MajorUpgrade {
   Patience patience;  // with the work on the leader
 
  private:
-  UpgradeReport begin_after_work(const Member& leader, std::string last_id);
+  UpgradeReport begin_after_work(const ClusterView& view,
+                                 const Member& leader,
+                                 std::string last_id);
   UpgradeReport begin_and_follow(const std::string& last_id, bool only_check);
   UpgradeReport follow(upgrade::Record record);
   Report follow_rollback(upgrade::Record record);

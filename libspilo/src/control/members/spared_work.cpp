@@ -4,6 +4,7 @@
 #include <fmt/ranges.h>
 
 #include "control/base/member_word.hpp"
+#include "model/json_parts.hpp"
 
 namespace spilo::control {
 
@@ -12,19 +13,30 @@ using namespace std::chrono_literals;
 Patience patience_of(bool no_terminate, bool terminate, Duration wait) {
   if (no_terminate && terminate)
     throw Stop(Exit::usage, "no_terminate and terminate exclude each other.");
-  return {no_terminate ? Spares::all : terminate ? Spares::nothing : Spares::ddl, wait};
+  return {no_terminate ? Spares::all : terminate ? Spares::nothing : Spares::ddl, wait, !terminate};
 }
 
 RunningWork SparedWork::look(const Member& member) {
+  const Duration age = cluster_.caller().clock().now() - began_;
   const auto answers = ask_current_agents(cluster_, {member}, "/work", 3s);
   before_.reset();
+  long_jobs_.clear();
   if (answers.empty()) return {};
 
   const auto& body = answers.begin()->second;
   before_ = PlannedStops{body.get_int("called_off").value_or(0),
                          body.get_int("stops").value_or(0),
                          body.get_string("terminated")};
+  for (const auto& job : json::items_of(body.find("jobs")))
+    if (std::chrono::milliseconds(job.get_int("long_for_ms").value_or(0)) >= age)
+      long_jobs_.push_back(job.get_string("backend"));
   return {body.get_string("ddl"), body.get_string("all")};
+}
+
+std::string SparedWork::obstacle(const Member& member) {
+  auto work = look(member).spared_by(patience_.spares);
+  if (!work.empty() || !patience_.for_long_jobs) return work;
+  return fmt::format("{}", fmt::join(long_jobs_, ", "));
 }
 
 void SparedWork::schedule(const Member& member) {
@@ -46,7 +58,7 @@ bool SparedWork::await(const Member& member) {
   if (patience_.spares == Spares::all) schedule(member);
 
   for (bool waited = false;; waited = true) {
-    const auto work = look(member).spared_by(patience_.spares);
+    const auto work = obstacle(member);
     if (work.empty()) return waited;
 
     const TimePoint now = caller.clock().now();

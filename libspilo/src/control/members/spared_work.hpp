@@ -12,6 +12,9 @@ namespace spilo::control {
 struct Patience {
   Spares spares = Spares::ddl;
   Duration wait = std::chrono::minutes(10);  // for each member
+  // Also wait for the dumps and writers that were long when the command began. Later ones could
+  // follow each other without end.
+  bool for_long_jobs = true;
 };
 
 // Throws Stop if both flags are set.
@@ -19,7 +22,9 @@ Patience patience_of(bool no_terminate, bool terminate, Duration wait);
 
 class SparedWork {
  public:
-  SparedWork(Cluster& cluster, Patience patience) : cluster_(cluster), patience_(patience) {}
+  // `age`: for how long the command has run already.
+  SparedWork(Cluster& cluster, Patience patience, Duration age = {})
+      : cluster_(cluster), patience_(patience), began_(cluster.caller().clock().now() - age) {}
 
   // Call this before a stop. Waits until the member has no work to spare, and returns true if it had
   // some. Throws Stop if the time is over.
@@ -38,10 +43,14 @@ class SparedWork {
   std::string terminated() const;
   // The member's present work. Empty if its agent does not tell.
   RunningWork look(const Member& member);
+  // The part of that work for which this command waits. Empty: none.
+  std::string obstacle(const Member& member);
 
  private:
   Cluster& cluster_;
   Patience patience_;
+  TimePoint began_;
+  std::vector<std::string> long_jobs_;  // at the last look
   std::map<NodeName, TimePoint> until_;
   std::optional<PlannedStops> before_;  // empty: the member's agent does not tell
   std::vector<std::string> terminated_;

@@ -21,8 +21,17 @@ awaitable<net::HttpResponse> Examination::answer_about_work() {
   const auto stops = postgres_->planned_stops();
   document.set("stops", stops.done).set("called_off", stops.called_off);
   document.set("terminated", stops.terminated);
-  const auto work = co_await postgres_->running_work(clock_.now() + 2s);
-  if (work.has_value()) document.set("ddl", work->ddl).set("all", work->all);
+  const auto deadline = clock_.now() + 2s;
+  const auto work = co_await postgres_->running_work(deadline);
+  if (work.has_error() || !postgres_) co_return rest::json_reply(200, document);
+  document.set("ddl", work->ddl).set("all", work->all);
+
+  const auto jobs = co_await postgres_->long_jobs(deadline);
+  if (jobs.has_error()) co_return rest::json_reply(200, document);
+  json::Array rows;
+  for (const auto& job : *jobs)
+    rows.emplace_back().set("backend", job.backend).set("long_for_ms", job.long_for / 1ms);
+  document.set("jobs", std::move(rows));
   co_return rest::json_reply(200, document);
 }
 

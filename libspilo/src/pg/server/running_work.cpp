@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "core/numbers.hpp"
 #include "routers/router_database.hpp"
 
 namespace spilo::pg {
@@ -10,14 +11,18 @@ using namespace std::chrono_literals;
 
 namespace {
 
+// The result has no query text, because GET /why shows it without a login. The arguments are the
+// kind of the work, and its start.
+constexpr const char* backend_text_sql = R"sql(
+format('pid %s (user %s, database %s%s, %s%s)', pid, to_json(usename), to_json(datname),
+  ', application ' || to_json(nullif(application_name, ''))::text, {},
+  ', for ' || round(extract(epoch FROM now() - {})) || ' s'))sql";
+
 // A statement that works CONCURRENTLY is DDL from its start, because its end leaves an invalid
 // object. A strong lock shows DDL inside a function or an idle transaction. But short transactions
 // take such locks on their temporary tables, and VACUUM can be stopped at any time.
-// The result has no query text, because GET /why shows it without a login.
 constexpr const char* running_work_sql = R"sql(
-SELECT format('pid %s (user %s, database %s%s, %s%s)', pid, to_json(usename), to_json(datname),
-    ', application ' || to_json(nullif(application_name, ''))::text, coalesce(ddl, 'a transaction'),
-    ', for ' || round(extract(epoch FROM now() - xact_start)) || ' s'), ddl IS NOT NULL
+SELECT {}, ddl IS NOT NULL
 FROM pg_stat_activity a, LATERAL (SELECT coalesce(
   (SELECT command FROM pg_stat_progress_create_index WHERE pid = a.pid AND
      (command LIKE '%CONCURRENTLY' OR xact_start < now() - interval '1 s') LIMIT 1),
@@ -34,6 +39,31 @@ WHERE backend_type = 'client backend' AND datname <> '{}' AND NOT ({})
   AND (ddl IS NOT NULL OR xact_start < now() - interval '{} ms')
 ORDER BY ddl IS NULL, xact_start)sql";
 
+// A client pauses between its statements, but a session that is idle for longer may be forgotten.
+// pg_dumpall is idle while it runs pg_dump. A procedure that commits begins new transactions within
+// one statement. A commit that waits for a standby has done its work.
+constexpr const char* long_jobs_sql = R"sql(
+SELECT {}, (extract(epoch FROM now() - long_since) * 1000)::int8
+FROM pg_stat_activity,
+  LATERAL (SELECT application_name IN ('pg_dump', 'pg_dumpall', 'pg_restore') AS is_program,
+    state = 'active' OR state <> 'idle in transaction (aborted)' AND
+      state_change > now() - interval '5 s' AS works) s,
+  LATERAL (SELECT CASE WHEN is_program THEN backend_start
+    WHEN state = 'active' THEN least(xact_start, query_start) ELSE xact_start END AS began) b,
+  LATERAL (SELECT began + interval '{} ms' AS long_since, CASE
+    WHEN is_program AND (works OR xact_start IS NOT NULL OR application_name = 'pg_dumpall')
+      THEN 'a dump or restore'
+    WHEN NOT works OR wait_event = 'SyncRep' OR pid IN (
+      SELECT pid FROM pg_stat_progress_vacuum UNION SELECT pid FROM pg_stat_progress_analyze)
+      THEN NULL
+    WHEN query ~* $$^\s*copy\M$$ THEN 'COPY'
+    WHEN backend_xid IS NOT NULL OR query ~* $$^\s*(call|do)\M$$ AND query_start < xact_start OR
+      pid IN (SELECT pid FROM pg_locks WHERE mode = 'RowExclusiveLock') THEN 'a writer'
+    END AS job) j
+WHERE backend_type = 'client backend' AND datname <> '{}' AND NOT ({})
+  AND long_since < now() AND job IS NOT NULL
+ORDER BY began LIMIT 3)sql";
+
 std::string first_backends(const std::vector<std::string_view>& all) {
   constexpr std::ptrdiff_t most = 3;
   const auto shown = std::min(most, std::ssize(all));
@@ -49,12 +79,33 @@ Spares spares_of(ha::HoldMode mode) {
 
 }  // namespace
 
-Async<RunningWork> WorkCheck::running_work(TimePoint deadline) {
+Duration WorkCheck::long_after() const {
   const auto of_cluster = drain_timeout.in(server_.dynamic.document.find("postgresql"));
-  const auto age = drain_timeout.in(&server_.options.local_document)
-                       .value_or(of_cluster.value_or(drain_timeout.usual));
-  auto sql = "SET LOCAL jit = off;" +
-             fmt::format(running_work_sql, router_database, is_own_session, age / 1ms);
+  return drain_timeout.in(&server_.options.local_document)
+      .value_or(of_cluster.value_or(drain_timeout.usual));
+}
+
+Async<std::vector<LongJob>> WorkCheck::long_jobs(TimePoint deadline) {
+  const auto backend = fmt::format(backend_text_sql, "job", "began");
+  auto sql =
+      "SET LOCAL jit = off;" +
+      fmt::format(long_jobs_sql, backend, long_after() / 1ms, router_database, is_own_session);
+  const auto rows = co_await server_.session.ask(std::move(sql), deadline);
+  if (rows.has_error()) co_return rows.error();
+
+  std::vector<LongJob> out;
+  for (std::size_t row = 0; row < rows->size(); ++row)
+    out.push_back({std::string(rows->text(row, 0)),
+                   std::chrono::milliseconds(first_number<std::int64_t>(rows->text(row, 1)))});
+  co_return out;
+}
+
+Async<RunningWork> WorkCheck::running_work(TimePoint deadline) {
+  const auto backend =
+      fmt::format(backend_text_sql, "coalesce(ddl, 'a transaction')", "xact_start");
+  auto sql =
+      "SET LOCAL jit = off;" +
+      fmt::format(running_work_sql, backend, router_database, is_own_session, long_after() / 1ms);
   const auto rows = co_await server_.session.ask(std::move(sql), deadline);
   if (rows.has_error()) co_return rows.error();
 

@@ -1,6 +1,7 @@
 // Finds the work that a planned stop would terminate, and calls the stop off for its sake.
 #pragma once
 
+#include "model/long_jobs.hpp"
 #include "model/running_work.hpp"
 #include "routers/hold.hpp"
 
@@ -11,6 +12,8 @@ class WorkCheck {
   explicit WorkCheck(const Hold::Server& server) : server_(server) {}
 
   Async<RunningWork> running_work(TimePoint deadline);
+  // The oldest comes first.
+  Async<std::vector<LongJob>> long_jobs(TimePoint deadline);
   // See PgController::check_work().
   Async<std::string> check(Spares spares);
   // The last step before the signal of a stop. After an error the server must keep running.
@@ -19,6 +22,8 @@ class WorkCheck {
   PlannedStops stops;
 
  private:
+  Duration long_after() const;
+
   const Hold::Server& server_;
 };
 
