@@ -6,6 +6,7 @@
 #include "control/handover/fit_candidate.hpp"
 #include "control/handover/handover.hpp"
 #include "control/handover/handover_checks.hpp"
+#include "control/handover/lost_rows.hpp"
 #include "model/codec.hpp"
 
 namespace spilo::cli {
@@ -55,6 +56,9 @@ void ask_consent(App& app,
   for (const auto& slot : slots) app.note("Warning: " + slot);
   if (const auto undone = undone_by_failback(view, request); !undone.empty())
     app.note("Warning: " + undone);
+  if (request.switchover && !app.compat())
+    for (const auto& warning : rows_lost_by_switchover(cluster, view))
+      app.note("Warning: " + warning);
   if (options.force && !lost.empty() && !app.compat()) app.note(lost + ".");
   if (options.force) return;
   // Without a question, the drain names these sessions.

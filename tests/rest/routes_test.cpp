@@ -67,10 +67,11 @@ TEST_CASE("a request finds its route by method and first segment") {
   for (const auto& route : routes()) {
     CAPTURE(route.segment);
     CHECK(seen.emplace(route.method, route.segment).second);
-    const bool is_protected =
-        route.method != "GET" || route.segment == "doctor" || route.segment == "sessions" ||
-        route.segment == "fitness" || route.segment == "backends" || route.segment == "events" ||
-        route.segment == "work" || route.segment == "logins" || route.segment == "overrides";
+    const bool is_protected = route.method != "GET" || route.segment == "doctor" ||
+                              route.segment == "sessions" || route.segment == "fitness" ||
+                              route.segment == "backends" || route.segment == "events" ||
+                              route.segment == "work" || route.segment == "logins" ||
+                              route.segment == "overrides" || route.segment == "unlogged";
     CHECK(is_protected == (route.caller != Caller::anybody));
   }
 }

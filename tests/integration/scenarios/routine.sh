@@ -62,7 +62,10 @@ scenario_running_work() {
   check "a restart spares a writer" ctl_says 3 restart demo "$OLD" --force --wait 0
   check "and names it" last_line_has '"writer", a writer'
   check "a dump on a replica, too" ctl_says 3 restart demo "$REPLICA" --force --wait 0
+  need "unlogged tables" sql "$OLD" "create unlogged table carts as select 1 n;
+    create unlogged table unused (n int primary key)"
   check "a switchover waits for neither" ctl_says 0 switchover --force --wait 0
+  check "it names the unlogged table that has rows" ctl_named 'database postgres: public.carts$'
 
   shared_cluster
   in_background report "select pg_sleep(600)"

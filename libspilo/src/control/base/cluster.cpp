@@ -243,7 +243,8 @@ Async<Answer> Cluster::call(std::string api_url,
   const bool changes = method != "GET";
   const bool logs_in = changes || path == "/doctor" || path == "/fitness" || path == "/sessions" ||
                        path == "/config" || path == "/events" || path == "/backends" ||
-                       path == "/work" || path == "/logins" || path == "/overrides";
+                       path == "/work" || path == "/logins" || path == "/overrides" ||
+                       path == "/unlogged";
   const auto known = proofs_.find(api_url);
   net::Proof proof = known == proofs_.end() ? net::Proof::signature : known->second;
   bool withholds_password = false;

@@ -9,6 +9,7 @@
 
 #include "control/base/member_word.hpp"
 #include "control/handover/handover.hpp"
+#include "control/handover/lost_rows.hpp"
 #include "control/handover/lost_slots.hpp"
 #include "control/members/restart.hpp"
 #include "control/rolling/observation.hpp"
@@ -204,6 +205,9 @@ class RollingRestart {
 
   Report carry_out(const Step& step) {
     const bool switches = step.kind == Kind::switch_over;
+    if (switches)
+      for (const auto& warning : rows_lost_by_switchover(cluster_, picture_.view))
+        caller_.note("Warning: " + warning);
     tell(step.member, switches ? "switching over" : "restarting", step.reason);
     if (switches)
       return hand_over(cluster_,

@@ -28,6 +28,8 @@ awaitable<net::HttpResponse> Examination::handle(rest::Request request) {
   if (request.method() == "GET" && target.first_segment() == "fitness")
     return answer_about_fitness();
   if (request.method() == "GET" && target.first_segment() == "work") return answer_about_work();
+  if (request.method() == "GET" && target.first_segment() == "unlogged")
+    return answer_about_unlogged_tables();
   if (request.method() == "GET" && target.first_segment() == "logins") return answer_about_logins();
   if (request.method() == "GET" && target.first_segment() == "overrides")
     return answer_about_overrides();

@@ -59,6 +59,7 @@ class Examination final : public rest::HttpHandler {
 
   // ---- routine_checks.cpp ----
   boost::asio::awaitable<net::HttpResponse> answer_about_work();
+  boost::asio::awaitable<net::HttpResponse> answer_about_unlogged_tables();
   boost::asio::awaitable<net::HttpResponse> answer_about_logins();
   boost::asio::awaitable<net::HttpResponse> answer_about_overrides();
   boost::asio::awaitable<void> check_logins(Findings* out);

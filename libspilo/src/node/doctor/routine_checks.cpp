@@ -6,6 +6,7 @@
 #include "member_logins.hpp"
 #include "model/settings_by_path.hpp"
 #include "pg/survey/server_facts.hpp"
+#include "pg/survey/unlogged_tables.hpp"
 #include "rest/body.hpp"
 
 namespace spilo::doctor {
@@ -32,6 +33,21 @@ awaitable<net::HttpResponse> Examination::answer_about_work() {
   for (const auto& job : *jobs)
     rows.emplace_back().set("backend", job.backend).set("long_for_ms", job.long_for / 1ms);
   document.set("jobs", std::move(rows));
+  co_return rest::json_reply(200, document);
+}
+
+awaitable<net::HttpResponse> Examination::answer_about_unlogged_tables() {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  const auto login = co_await find_login();
+  Result<json::Value> found = Error(errc::unavailable, "PostgreSQL can't be asked");
+  if (login.has_value())
+    found = co_await pg::survey_unlogged_tables(clock_, *login, clock_.now() + 3s);
+
+  auto document = json::Value::object();
+  if (found.has_value())
+    document.set("databases", std::move(*found));
+  else
+    document.set("problem", found.error().text());
   co_return rest::json_reply(200, document);
 }
 
