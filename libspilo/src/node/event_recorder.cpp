@@ -133,6 +133,8 @@ events::Entry EventRecorder::entry_of(const rest::Request& request) const {
 
 awaitable<net::HttpResponse> EventRecorder::handle_change(rest::Request request) {
   auto entry = entry_of(request);
+  auto seen = entry;
+  seen.what = text_of_request(request);
   std::shared_ptr<char> may_claim;
   if (rest::Target(request.target()).first_segment() == "config") may_claim = config_requests_;
   auto answer = co_await api_->handle(std::move(request));
@@ -140,12 +142,17 @@ awaitable<net::HttpResponse> EventRecorder::handle_change(rest::Request request)
   const bool wrote = may_claim && claim_write(entry, answer);
   // Some tools send their configuration again and again.
   if (may_claim && !wrote && answer.status() == 200) co_return answer;
+  const auto complete = [&answer](events::Entry& one) {
+    one.id = fmt::format("{:08x}", std::random_device()());
+    one.outcome = outcome_of_answer(answer);
+  };
   // A client that gives an id records the outcome of its whole command.
-  if (entry.id.empty()) {
-    entry.id = fmt::format("{:08x}", std::random_device()());
-    entry.outcome = outcome_of_answer(answer);
-  }
-  enqueue({std::move(entry)});
+  if (entry.id.empty()) complete(entry);
+  // The client's words and its id can be false. So the request always gets an entry of its own.
+  complete(seen);
+  seen = events::tidy(std::move(seen));
+  if (entry.what != seen.what) enqueue({std::move(entry)});
+  enqueue({std::move(seen)});
   co_return answer;
 }
 
