@@ -25,8 +25,10 @@ scenario_upgrade_kept() {
   kill_all_of "$OTHER"
   need "its key expires" soon eval '! is_kept "$OTHER"'
   check "a rollback needs it" ctl_says 3 upgrade --rollback --force
+  echo "site: spare-zone" >>"$WORK/$OTHER.yml"
   node_start "$OTHER"
   need "it is kept after a restart" soon is_kept "$OTHER"
+  check "with its zone" ctl_named spare-zone
   check "and runs no server" no_process_of "$OTHER"
   check "it is no candidate" eval '! ctl switchover --force --candidate "$OTHER"'
   need "a rolling restart goes on without it" ctl_says 0 restart --rolling --force

@@ -1,5 +1,6 @@
 // Writes this node's member key.
 #include "duties/duties.hpp"
+#include "ha/own_member.hpp"
 #include "model/fitness.hpp"
 
 namespace spilo::ha {
@@ -118,16 +119,8 @@ void describe_own_server(const Situation& s, Member& me) {
 }
 
 Member member_of(const Situation& s) {
-  Member me;
-  me.name = s.id.node;
+  auto me = member_with(s.id);
   me.conn_url = conn_url(s.id, s.f);
-  me.api_url = s.id.api_url;
-  me.proxy_url = s.id.proxy_url;
-  me.version = s.id.version;
-  me.tags = s.id.tags;
-  me.zone = s.id.zone;
-  me.can_upgrade = s.id.can_upgrade;
-  me.sets_defaults = s.id.sets_defaults;
   me.state = state_of(s);
   me.role = role_of(s);
   const bool leaving = s.f.stop_requested && !s.f.task && !s.lock_mine;

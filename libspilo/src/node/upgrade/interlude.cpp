@@ -4,6 +4,7 @@
 #include <boost/asio/this_coro.hpp>
 
 #include "config/node_options.hpp"
+#include "ha/own_member.hpp"
 #include "model/codec.hpp"
 
 namespace spilo::node {
@@ -66,16 +67,12 @@ awaitable<void> Interlude::keep_member_key() {
   const UpgradeContext::Condition has = [this] { return !lacks_member_key(); };
   while (co_await context_.until(lacks)) {
     const auto& identity = context_.config.node->identity;
-    Member me;
-    me.conn_url = identity.conn_url;
-    me.api_url = identity.api_url;
-    me.version = identity.version;
-    me.tags = identity.tags;
+    auto me = ha::member_with(identity);
     me.state = state_;
     me.left = state_ == upgrade::kept_state;
     me.role = context_.board.get()->role;
     me.home = context_.host->home();
-    me.can_fence = me.can_upgrade = me.sets_defaults = true;
+    me.can_fence = true;
     const auto deadline = clock.now() + timing().retry_timeout;
     (void)co_await context_.store.publish_member(identity.node, codec::dump_member(me), deadline);
     (void)co_await context_.until(has, clock.now() + 500ms);
