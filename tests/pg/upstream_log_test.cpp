@@ -13,12 +13,18 @@ TEST_CASE("a segment that the upstream creates during the check does not count a
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
   // The primary writes WAL right after it has listed its files.
   REQUIRE_OK(a.sql(R"(
-    CREATE FUNCTION public.pg_ls_dir(text, bool, bool) RETURNS SETOF text SECURITY DEFINER AS $$
+    ALTER FUNCTION pg_ls_dir(text, bool, bool) RENAME TO real_ls_dir;
+    CREATE FUNCTION pg_catalog.pg_ls_dir(text, bool, bool) RETURNS SETOF text SECURITY DEFINER AS $$
     BEGIN
-      RETURN QUERY SELECT pg_catalog.pg_ls_dir($1, $2, $3);
+      RETURN QUERY SELECT real_ls_dir($1, $2, $3);
       PERFORM pg_create_restore_point('listed'), pg_switch_wal();
     END $$ LANGUAGE plpgsql)"));
-  REQUIRE_OK(a.sql("ALTER ROLE rewinder SET search_path = public, pg_catalog"));
+  // The owner of a database can do this.
+  REQUIRE_OK(a.sql(R"(
+    CREATE SEQUENCE captured;
+    CREATE FUNCTION public.pg_ls_dir(text, bool, bool) RETURNS SETOF text SECURITY DEFINER
+      LANGUAGE sql AS $$ SELECT nextval('public.captured')::text $$;
+    ALTER DATABASE postgres SET search_path = public, pg_catalog)"));
   // A copy ends with a complete segment, and an idle primary has no file for the next one.
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   REQUIRE(b.observe_until([](const NodeView& view) { return view.streaming && !view.replays; }));
@@ -30,6 +36,7 @@ TEST_CASE("a segment that the upstream creates during the check does not count a
 
   std::ignore = b.perform(ha::TaskKind::rejoin, a);
   CHECK(b.observe().postmaster_pid == server);
+  CHECK(a.value("SELECT is_called FROM captured") == "f");
 }
 
 TEST_CASE("a standby that connects during the check keeps running") {
@@ -40,7 +47,8 @@ TEST_CASE("a standby that connects during the check keeps running") {
   REQUIRE_OK(a.sql("CREATE TABLE removed (name text)"));
   // The standby gets its slot and replays all WAL before the primary lists its files.
   REQUIRE_OK(a.sql(R"(
-    CREATE FUNCTION public.pg_ls_dir(text, bool, bool) RETURNS SETOF text SECURITY DEFINER AS $$
+    ALTER FUNCTION pg_ls_dir(text, bool, bool) RENAME TO real_ls_dir;
+    CREATE FUNCTION pg_catalog.pg_ls_dir(text, bool, bool) RETURNS SETOF text SECURITY DEFINER AS $$
     DECLARE wal_end pg_lsn := pg_current_wal_flush_lsn();
     BEGIN
       IF NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'late') THEN
@@ -49,9 +57,8 @@ TEST_CASE("a standby that connects during the check keeps running") {
       WHILE NOT EXISTS (SELECT FROM pg_stat_replication WHERE replay_lsn >= wal_end) LOOP
         PERFORM pg_sleep(0.05), pg_stat_clear_snapshot();
       END LOOP;
-      RETURN QUERY SELECT pg_catalog.pg_ls_dir($1, $2, $3) EXCEPT SELECT name FROM removed;
+      RETURN QUERY SELECT real_ls_dir($1, $2, $3) EXCEPT SELECT name FROM public.removed;
     END $$ LANGUAGE plpgsql)"));
-  REQUIRE_OK(a.sql("ALTER ROLE rewinder SET search_path = public, pg_catalog"));
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   REQUIRE(b.observe_until(Node::streams));
   const auto server = b.last.postmaster_pid;

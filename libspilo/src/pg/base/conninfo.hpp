@@ -51,6 +51,11 @@ inline constexpr std::array<std::pair<const char*, const char*>, 4> keepalive_op
      {"keepalives_count", "3"},
      {"tcp_user_timeout", "60000"}}};
 
+// For each session that runs the agent's SQL. These options override the settings of roles and
+// databases, whose owners could otherwise capture a name or an operator, and run code as the agent.
+inline constexpr const char* own_names_option =
+    " -c search_path=pg_catalog,pg_temp -c standard_conforming_strings=on";
+
 // For sessions that run queries. A standby refuses all queries in serializable transactions, and
 // these can be the default of the cluster, a role or a database.
 inline constexpr const char* isolation_option = "-c default_transaction_isolation=read\\ committed";

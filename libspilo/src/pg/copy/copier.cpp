@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <boost/algorithm/string/erase.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <cstring>
 #include <filesystem>
@@ -11,6 +12,7 @@
 #include <memory>
 #include <utility>
 
+#include "base/conninfo.hpp"
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
@@ -262,7 +264,9 @@ CommandOptions Copier::arguments(const DirectoryMethod& method,
   out.emplace_back("datadir", directory);
   std::vector<Assignment> pairs;
   if (!upstream.conn_url.empty()) {
-    const auto params = others_.params_for(upstream, options_.replication);
+    auto params = others_.params_for(upstream, options_.replication);
+    // A user's program runs its own SQL.
+    params.set("options", boost::erase_first_copy(*params.find("options"), own_names_option));
     for (const auto& [key, value] : params.all())
       if (key != "password" && key != "sslpassword" && key != "client_encoding")
         pairs.emplace_back(key, value);

@@ -20,8 +20,7 @@ SELECT count(pg_read_binary_file(path, 0, 0, true)) FROM files WHERE NOT isdir)"
 }  // namespace
 
 boost::asio::awaitable<bool> has_only_readable_files(Clock& clock, ConnectParams source) {
-  source.set("options",
-             *source.find("options") + " -c search_path=pg_catalog -c statement_timeout=60s");
+  source.set("options", *source.find("options") + " -c statement_timeout=60s");
   const auto opened = co_await Connection::open(clock, source, clock.now() + 5s);
   if (opened.has_error()) co_return false;
   const auto answer = co_await (*opened)->query(open_all_files, clock.now() + 60s);
@@ -31,7 +30,6 @@ boost::asio::awaitable<bool> has_only_readable_files(Clock& clock, ConnectParams
 boost::asio::awaitable<bool> has_complete_standby(Clock& clock,
                                                   ConnectParams source,
                                                   std::set<NodeName> members) {
-  source.set("options", *source.find("options") + " -c search_path=pg_catalog");
   const auto deadline = clock.now() + 5s;
   const auto opened = co_await Connection::open(clock, source, deadline);
   if (opened.has_error()) co_return false;

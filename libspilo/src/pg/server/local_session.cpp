@@ -49,11 +49,12 @@ ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_ti
   const int major = major_of_data(options_.data_dir);
   const bool has_login_triggers = major >= 17;
   out.set("options",
-          fmt::format("{} -c statement_timeout={} -c search_path=pg_catalog "
+          fmt::format("{} -c statement_timeout={}{} "
                       "-c pg_stat_statements.track=none -c lc_messages=C -c role=none "
                       "-c synchronous_commit=local -c default_transaction_read_only=off {}{}",
                       internal_session_options(major),
                       statement_timeout ? options_.answer_limit / 1ms : 0,
+                      own_names_option,
                       isolation_option,
                       has_login_triggers ? " -c event_triggers=off" : ""));
   return out;

@@ -114,13 +114,12 @@ std::optional<ConnectParams> survey_login(const PgOptions& options) {
 
   auto out = local_login(options, *file);
   out.set("application_name", "libspilo doctor").set("client_encoding", unconverted);
-  out.set(
-      "options",
-      internal_session_options(std::atoi(version->c_str())) +
-          fmt::format(" -c statement_timeout=5s -c search_path=pg_catalog -c role=none -c jit=off "
-                      "-c standard_conforming_strings=on -c default_transaction_read_only=on {}{}",
-                      isolation_option,
-                      std::atoi(version->c_str()) >= 17 ? " -c event_triggers=off" : ""));
+  out.set("options",
+          internal_session_options(std::atoi(version->c_str())) + own_names_option +
+              fmt::format(" -c statement_timeout=5s -c role=none -c jit=off "
+                          "-c default_transaction_read_only=on {}{}",
+                          isolation_option,
+                          std::atoi(version->c_str()) >= 17 ? " -c event_triggers=off" : ""));
   return out;
 }
 

@@ -10,13 +10,12 @@ namespace spilo::pg {
 using namespace std::chrono_literals;
 
 std::string upgrade_session_options(int major) {
-  std::string out =
-      internal_session_options(major) +
-      " -c session_preload_libraries= -c local_preload_libraries= -c role=none "
-      "-c lock_timeout=10s "
-      "-c temp_file_limit=-1 -c exit_on_error=off -c jit=off -c search_path=pg_catalog "
-      "-c standard_conforming_strings=on -c lc_messages=C -c client_min_messages=warning "
-      "-c synchronous_commit=local -c default_transaction_read_only=off ";
+  std::string out = internal_session_options(major) + own_names_option +
+                    " -c session_preload_libraries= -c local_preload_libraries= -c role=none "
+                    "-c lock_timeout=10s "
+                    "-c temp_file_limit=-1 -c exit_on_error=off -c jit=off "
+                    "-c lc_messages=C -c client_min_messages=warning "
+                    "-c synchronous_commit=local -c default_transaction_read_only=off ";
   if (major >= 17) out += "-c event_triggers=off ";
   return out + isolation_option;
 }

@@ -185,7 +185,7 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
   // Only a superuser may skip login triggers. Such a trigger may write, and its commit must not wait
   // for this node, which is no standby yet.
   out.set("options",
-          internal_session_options(programs_.major()) + " " + isolation_option +
+          internal_session_options(programs_.major()) + own_names_option + " " + isolation_option +
               " -c synchronous_commit=local" + (superuser ? " -c role=none" : "") +
               (superuser && programs_.major() >= 17 ? " -c event_triggers=off" : ""));
   out.set("client_encoding", unconverted);
