@@ -115,6 +115,9 @@ Async<void> PgController::Impl::start_server(bool as_primary,
   const auto deadline = clock.now() + (timeout > Duration{} ? timeout : options.pg_ctl_timeout);
   const auto gone = co_await wait_for_old_server(deadline);
   if (gone.has_error()) co_return gone.error();
+  // After a change of bin_dir, the version is forgotten as soon as the old server has ended.
+  const auto known = co_await ensure_programs();
+  if (known.has_error()) co_return known.error();
   say("starting PostgreSQL");
   observer.forget_replay_end();
 
