@@ -151,8 +151,13 @@ awaitable<net::HttpResponse> EventRecorder::handle_change(rest::Request request)
   // The client's words and its id can be false. So the request always gets an entry of its own.
   complete(seen);
   seen = events::tidy(std::move(seen));
-  if (entry.what != seen.what) enqueue({std::move(entry)});
-  enqueue({std::move(seen)});
+  // A command repeats a refused request for some seconds, which must not push other entries out.
+  auto refusal = seen.outcome == "refused" ? entry.id + seen.what : std::string();
+  const bool repeats = !refusal.empty() && refusal == last_refusal_;
+  last_refusal_ = std::move(refusal);
+  const bool is_described = entry.what != seen.what;
+  if (is_described) enqueue({std::move(entry)});
+  if (!is_described || !repeats) enqueue({std::move(seen)});
   co_return answer;
 }
 

@@ -75,6 +75,7 @@ class EventRecorder final : public rest::HttpHandler {
   std::optional<TimePoint> waits_since_;
   TimePoint unsettled_at_{};  // when the lock was last seen free, or about to change hands
   TimePoint retry_at_{};
+  std::string last_refusal_;  // the client's id and the last request, if that was refused
 
   TimePoint next_refusal_line_{};
   std::size_t unlogged_refusals_ = 0;
