@@ -9,7 +9,7 @@ import (
 )
 
 // WorkOptions tell how a restart or an upgrade treats running work. By default the call waits for
-// DDL and index builds.
+// DDL, and for the dumps and writers that were long when the call began.
 type WorkOptions struct {
 	NoTerminate bool // Also wait for long transactions.
 	Terminate   bool // Wait for nothing.

@@ -67,7 +67,8 @@ struct HandoverOptions {
   std::string site = {};
 };
 
-/// How a restart or an upgrade treats running work. By default it waits for DDL and index builds.
+/// How a restart or an upgrade treats running work. By default it waits for DDL, and for the dumps
+/// and writers that were long when the call began.
 struct WorkOptions {
   /// Also wait for long transactions.
   bool no_terminate = false;

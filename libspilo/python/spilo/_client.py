@@ -240,7 +240,7 @@ class Client(Caller):
         restart, or if the server is not older than the version `if_older_than`, such as "17.4".
         A primary that needs more than `start_timeout` seconds to start is failed over.
 
-        The call first waits for DDL and index builds; with `no_terminate` also for long
+        The call first waits for DDL, dumps and long writers; with `no_terminate` also for long
         transactions, and with `terminate` for nothing. After `wait` seconds (default: 600), or half
         of `timeout`, it fails and names the work.
         """
