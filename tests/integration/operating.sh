@@ -88,7 +88,8 @@ check "a node tells the list, too" soon matches \
   'leader n1 -> n2' ctl --node "127.0.0.1:${REST_PORT[n3]}" events
 old=$(etcd_key get events --print-value-only | jq -c '[.events[] | select(.id)][0] | {id, what}')
 request n3 /reload -u oncall:seKret-rest -X POST -H "X-Spilo-Command: $old" >/dev/null
-check "an old id hides no request" soon tells 'command POST /reload; done; user "oncall".*member "n3"'
+check "an old id hides no request" soon tells \
+  'command POST /reload; done; user "oncall".*member "n3"'
 need "the replicas stream" soon replicas_stream
 
 step "sessions"

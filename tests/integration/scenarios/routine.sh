@@ -150,7 +150,8 @@ scenario_overrides() {
 scenario_unreadable_answer() {
   shared_cluster
   need "the answer changes" sql "$OLD" "
-    create function pg_catalog.spoil(text, name, json) returns text language sql as 'select chr(123)';
+    create function pg_catalog.spoil(text, name, json) returns text
+      language sql as 'select chr(123)';
     create aggregate pg_catalog.json_object_agg(name, json) (sfunc = spoil, stype = text)"
   sql "$OLD" "select pg_terminate_backend(pid) from pg_stat_activity
     where application_name = 'libspilo'" >/dev/null
