@@ -27,8 +27,8 @@ function(spilo_test name)
       get_filename_component(file ${source} NAME)
       string(REGEX REPLACE "_test\\.cpp$" "" part ${file})
       add_test(NAME ${name}_${part} COMMAND ${name} --source-file=*/${file} ${ARG_ARGS})
-      # A doctest program is successful even if its filter matches no test case, so let the test fail then. The tests of stores are an exception,
-      # because they skip all cases if their server is not installed.
+      # A doctest program is successful even if its filter matches no test case, so let the test fail then. The tests of stores count as skipped
+      # instead, see below.
       if(NOT ARG_LABELS MATCHES "conformance|adapter")
         set_tests_properties(${name}_${part} PROPERTIES FAIL_REGULAR_EXPRESSION "test cases: +0 ")
       endif()
@@ -41,6 +41,10 @@ function(spilo_test name)
   else()
     set(tests ${name})
     add_test(NAME ${name} COMMAND ${name} ${ARG_ARGS})
+  endif()
+  # The tests of a store leave out all cases if its server is not installed.
+  if(ARG_LABELS MATCHES "conformance|adapter")
+    set_tests_properties(${tests} PROPERTIES SKIP_REGULAR_EXPRESSION "test cases: +0 ")
   endif()
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 300)

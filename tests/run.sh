@@ -86,9 +86,10 @@ if [ "$(count_tests build "${selected[@]}" -L '^basic$')" != "$count" ]; then
   install_packages "${full_packages[@]}"
   [ "$level" = full ] || install_packages "${long_packages[@]}"
   [ "$level" = full ] || install_node_pg
+  # If one of the following fails, the tests that need it are skipped. tests/support/skip.sh tells when that fails the run.
   install_newer
-  for major in 15 18; do install_postgres_major "$major" || echo "The tests of major upgrades are skipped."; done
-  [ "$level" = full ] || install_postgres_major 19 || echo "The tests with PostgreSQL 19 are skipped."
+  for major in 15 18; do install_postgres_major "$major" || true; done
+  [ "$level" = full ] || install_postgres_major 19 || true
   # Some tests install their server themselves, but its module must be built before.
   for major in "${released_majors[@]}"; do install_server_headers "$major" || true; done
   [ "$level" = full ] || install_server_headers 19 || true
@@ -112,8 +113,8 @@ in_memory() {
 why_failed() {
   printf '\n== what failed\n'
   awk 'function tell(  i) { for (i = count > 60 ? count - 60 : 0; i < count; ++i) print lines[i]; count = 0 }
-    /^ *[0-9]+\/[0-9]+ Test +#[0-9]+: / { tell(); left = 0; failed = /\*\*\*/; if (failed) print }
-    /^[0-9]+% tests passed/ { failed = 0 }
+    /^ *[0-9]+\/[0-9]+ Test +#[0-9]+: / { tell(); left = 0; failed = /\*\*\*/ && !/Skipped/; if (failed) print }
+    /^Total Test time/ { failed = 0 }
     failed && /ERROR|FAILED|FATAL|Sanitizer|runtime error|terminate called/ { left = 6 }
     left > 0 { lines[count++] = substr($0, 1, 300); --left }
     END { tell() }' build/ctest.log
@@ -143,7 +144,10 @@ run_tests build -j $((jobs + 2)) "${selected[@]}"
 if [ "$quick" = 0 ]; then
   stage "build: clang with AddressSanitizer and UBSan, and with ThreadSanitizer; clang-tidy"
   renice -n 0 -g "$sanitizers" >/dev/null 2>&1 || true  # only root may raise the priority; otherwise the build continues slowly
-  wait "$sanitizers" || { cat build/sanitizers.log; failed=1; }
+  wait "$sanitizers" || {
+    cat build/sanitizers.log
+    printf 'build\tsanitizer builds and clang-tidy\tfailed\t0\t\n' >>"$JOURNAL"
+  }
   sanitizers=""
   # The sanitizers run all tests that need no server.
   stage "tests: AddressSanitizer and UBSan"
@@ -158,9 +162,13 @@ if [ "$level" = long ]; then
   [ "$quick" = 1 ] || run_tests build-asan -j $((jobs + 2)) -L sanitized -L '^long$'
 fi
 
+strict=()
+[[ $level != full && $level != long ]] || strict=(--strict)
+summary=$(journal_summary "${strict[@]}") || failed=1
 if [ "$failed" = 1 ]; then
   why_failed
   echo "After a fix, add --continue: only the tests that have not passed then run again."
+  echo "$summary"
   exit 1
 fi
 if [ "$level" = long ] && [ -z "${SPILO_TEST_JOURNAL:-}" ]; then
@@ -169,10 +177,10 @@ if [ "$level" = long ] && [ -z "${SPILO_TEST_JOURNAL:-}" ]; then
   cp build/scenarios.md tests/integration/README.md
 fi
 
-stage "all passed"
+stage "done"
 [ "$level" != basic ] || cat <<'TEXT'
 `tests/run.sh --full` adds the tests of PostgreSQL's control and the guard, network partitions, major upgrades, Patroni, the packages, the
 container image, Kubernetes and the status page, and sanitizers and linters. It installs clang, a browser, container engines and Kubernetes.
 TEXT
-echo "100% tests passed, 0 tests failed out of $(journal_count)"
+echo "$summary"
 rm "$journal"

@@ -14,10 +14,11 @@ export BUILD_OPTIONS="--network host --pull=never"
 say "the base image"
 read -r system release < <(. /etc/os-release && echo "$ID $VERSION_CODENAME")
 mkdir "$work/sources"
-{ [ "$system" = debian ] && command -v mmdebstrap && other_sources "$release" "$work/sources"; } >/dev/null ||
-  { echo "skipped: the base image needs Debian, a source of its packages, and mmdebstrap"; exit 77; }
+{ [ "$system" = debian ] && other_sources "$release" "$work/sources"; } ||
+  machine_lacks "Debian's package sources"
+command -v mmdebstrap >/dev/null || skip "mmdebstrap is not installed"
 PATH=/usr/sbin:/usr/bin:/sbin:/bin mmdebstrap --quiet --variant=apt --mode=root --dpkgopt=force-unsafe-io "$release" "$work/base.tar" "$work"/sources/* ||
-  { echo "skipped: mmdebstrap can't make the base image, see above"; exit 77; }
+  skip "mmdebstrap can't make the base image"
 podman import -q "$work/base.tar" "docker.io/library/debian:$release-slim" >/dev/null
 
 # These programs take the place of apt-get and the compiler on a machine without g++. They log their arguments.

@@ -5,10 +5,12 @@
 # Ends the script with status 77 if it can't create namespaces, which needs root or sudo.
 # Set IMAGE_ROOT=DIR in the environment to test an image that was made with build.sh --root DIR. The default is the image that the test
 # appliance_files makes.
+source "$(dirname "${BASH_SOURCE[0]}")/../support/skip.sh"
 if [ "${SPILO_INSIDE:-}" != yes ]; then
   become_root=()
   [ "$(id -u)" = 0 ] || become_root=(sudo -n)
-  "${become_root[@]}" unshare --net --mount --pid --fork true || exit 77
+  "${become_root[@]}" unshare --net --mount --pid --fork true ||
+    machine_lacks "root or kernel namespaces"
 fi
 appliance=$1/examples/appliance
 # shellcheck source=../../examples/appliance/namespaces.sh

@@ -3,9 +3,10 @@
 # checks them. The tests with real containers use these files, and the package BUILD_DIR/appliance.deb.
 # Ends with status 77 without root or sudo, which those tests need, too.
 set -euo pipefail
+source "$(dirname "$0")/../support/skip.sh"
 become_root=()
 [ "$(id -u)" = 0 ] || become_root=(sudo -n env "TMPDIR=${TMPDIR:-/var/tmp}")
-"${become_root[@]}" true || exit 77
+"${become_root[@]}" true || machine_lacks root
 appliance=$1/examples/appliance build=$2
 die() { echo "failed: $*" >&2; exit 1; }
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/spilo-files.XXXXXX")

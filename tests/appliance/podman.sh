@@ -1,8 +1,9 @@
 # Sourced instead of containers.sh by the tests that use podman. podman gets its own configuration, storage and sockets, and never pulls an image.
 # Ends the script with status 77 if podman can't run a container here. Sets this variable, too:
 #   archive     the file in which the test appliance_build leaves the image
+source "$(dirname "${BASH_SOURCE[0]}")/../support/skip.sh"
 for program in podman runc; do
-  command -v "$program" >/dev/null || { echo "skipped: $program is not installed"; exit 77; }
+  command -v "$program" >/dev/null || skip "$program is not installed"
 done
 # shellcheck source=containers.sh
 source "$1/tests/appliance/containers.sh"
@@ -45,14 +46,14 @@ END
 printf '[[registry]]\nlocation = "%s"\nblocked = true\n' docker.io quay.io >"$CONTAINERS_REGISTRIES_CONF"
 # The run root is not in `work`, because podman refuses a path of more than 50 characters for it.
 for driver in overlay vfs none; do
-  [ "$driver" != none ] || { echo "skipped: podman refuses: $(cat "$work/info.txt")"; exit 77; }
+  [ "$driver" != none ] || machine_lacks "a storage driver for podman: $(cat "$work/info.txt")"
   printf '[storage]\ndriver = "%s"\ngraphroot = "%s"\nrunroot = "/run/storage"\n' "$driver" "$work/storage/$driver" >"$CONTAINERS_STORAGE_CONF"
   ! podman info >"$work/info.txt" 2>&1 || break
 done
 # Only from here on does podman use the test's storage. Before, this command would remove the user's containers.
 trap 'podman rm -af -t 0 >/dev/null 2>&1 || true; remove_work' EXIT
 podman run --rm --network none --rootfs "$image:O" /usr/bin/true >"$work/info.txt" 2>&1 ||
-  { echo "skipped: podman can't run a container: $(cat "$work/info.txt")"; exit 77; }
+  machine_lacks "the kernel features for a container of podman: $(cat "$work/info.txt")"
 
 # stand_in NAME PROGRAM CONFIGURATION…: makes the image NAME, which can't be pulled, from a PROGRAM of this machine and its libraries.
 stand_in() {
@@ -67,8 +68,8 @@ stand_in() {
 
 # Loads the images that the compose file names. Ends the script with status 77 without Compose, or if the test appliance_build was skipped.
 load_images() {
-  command -v docker-compose >/dev/null || { echo "skipped: docker-compose is not installed"; exit 77; }
-  [ -e "$archive" ] || { echo "skipped: the test appliance_build has not made $archive"; exit 77; }
+  command -v docker-compose >/dev/null || skip "docker-compose is not installed"
+  [ -e "$archive" ] || missing_from_debian "the image that the test appliance_build makes"
   ip link set lo up
   podman load -q -i "$archive" >/dev/null
   named() { sed -n "s,^ *image: \(.*/$1:.*\),\1,p" "$appliance/compose.yaml"; }

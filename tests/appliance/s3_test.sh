@@ -4,7 +4,7 @@
 set -euo pipefail
 # shellcheck source=../support/install.sh
 source "$1/tests/support/install.sh"
-[ -d "$s3_root" ] || { echo "skipped: there is no S3 server in $s3_root; run.sh --full says why it could not fetch one"; exit 77; }
+[ -d "$s3_root" ] || missing_from_debian "the S3 server moto"
 # shellcheck source=containers.sh
 source "$1/tests/appliance/containers.sh"
 

@@ -7,7 +7,7 @@ top=$(dirname "$0")/../..
 source "$top/tests/support/install.sh"
 new=$(compgen -G '/usr/lib/postgresql/*/bin/postgres' | cut -d / -f 5 | sort -n | tail -1)
 old=$((new - 1))
-install_postgres_major "$old" || { echo "skipped: PostgreSQL $old could not be installed, see above"; exit 77; }
+install_postgres_major "$old" || missing_postgres "$old"
 [ $# -gt 0 ] || exit 0
 [ "${SPILO_OWN_MOUNTS:-}" = yes ] || exec env SPILO_OWN_MOUNTS=yes unshare --mount "$0" "$@"
 

@@ -6,7 +6,7 @@ set -euo pipefail
 source "$1/tests/appliance/podman.sh"
 released() { git -c safe.directory="$top" -C "$top" show "05f38def:examples/appliance/$1"; }
 top=$1
-released .env >/dev/null || { echo "skipped: this checkout lacks the release"; exit 77; }
+released .env >/dev/null || machine_lacks "the git history with release 0.4"
 use_compose
 cd "$appliance"
 export PGHOST=localhost PGUSER=shop PGPASSWORD=change-me-three

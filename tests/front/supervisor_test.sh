@@ -9,8 +9,8 @@ here=$(cd "$(dirname "$0")" && pwd)
 unset SUDO_UID SUDO_GID
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
-[ "$(id -u)" = 0 ] || skip "this test needs root"
-unshare --pid --ipc --fork --mount-proc true || skip "this test needs PID namespaces"
+[ "$(id -u)" = 0 ] || machine_lacks root
+unshare --pid --ipc --fork --mount-proc true || machine_lacks "PID namespaces"
 
 install_binary() {
   cp "$BIN/front_supervisor" "$WORK/root/new" && mv "$WORK/root/new" "$WORK/root/supervisor"

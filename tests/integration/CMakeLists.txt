@@ -71,7 +71,7 @@ endforeach()
 scenarios(restore_targets sqlite restore_targets)
 scenarios(backup_options sqlite backup_options)
 spilo_long(integration_backup_options_sqlite)
-add_test(NAME integration_full_disk_sqlite COMMAND sh -c "unshare -m true || exit 77\nexec unshare -m \"$@\"" sh
+add_test(NAME integration_full_disk_sqlite COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/with_own_mounts.sh
   ${CMAKE_CURRENT_SOURCE_DIR}/scenario.sh $<TARGET_FILE_DIR:spilod> sqlite full_disk)
 set_tests_properties(integration_full_disk_sqlite PROPERTIES LABELS slow TIMEOUT 900 COST 60 SKIP_RETURN_CODE 77)
 scenarios(verify sqlite verify)

@@ -66,7 +66,7 @@ least 3 seconds and loop_wait + 2*retry_timeout no more than ttl, or a slow stor
 }
 
 as_root() {
-  [ "$(id -u)" = 0 ] || { say "skipped: not root"; return; }
+  [ "$(id -u)" = 0 ] || { say "skipped: the machine lacks root"; return; }
   fresh bad
   local status=0
   OUT=$(timeout 180 "$BIN/spilod" "$WORK/bad.yml" 2>&1) || status=$?

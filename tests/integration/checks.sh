@@ -1,5 +1,6 @@
 # Sourced by scenario.sh and bad_input.sh after cluster.sh. Prints the result of each check, and at the end the logs if a check has failed. SCENARIO
 # is the name of the current scenario.
+source "$(dirname "${BASH_SOURCE[0]}")/../support/skip.sh"
 failed=0
 failures=()
 check() { # check TEXT COMMAND…
@@ -20,10 +21,6 @@ need() { # a check that ends the script if it fails
   local before=${#failures[@]}
   check "$@"
   [ "${#failures[@]}" = "$before" ] || exit 1
-}
-skip() { # skip REASON: ends the script with the status that ctest shows as skipped
-  say "skipped: $1"
-  exit 77
 }
 finish() {
   local status=$?

@@ -2,9 +2,10 @@
 # doctor.sh BIN: plants the mistakes that `spiloctl doctor` must find on a real cluster, and then corrects them.
 # Exit status 77 (skipped): the machine is a set of namespaces, which need root or sudo.
 set -uo pipefail
+source "$(dirname "$0")/../support/skip.sh"
 as_root=()
 [ "$(id -u)" = 0 ] || as_root=(sudo -n)
-"${as_root[@]}" unshare --net --mount --pid --fork true || exit 77
+"${as_root[@]}" unshare --net --mount --pid --fork true || machine_lacks "root or kernel namespaces"
 here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../../examples/appliance/namespaces.sh"
 

@@ -13,7 +13,7 @@ declare -A INODES
 programs_of() { local given=PROGRAMS_$1 && echo "${!given:-$(major_programs "$1")}"; }
 # link_programs DIRECTORY VERSION: makes DIRECTORY/VERSION/bin. It has a link for each program, so that a scenario can replace single ones.
 link_programs() {
-  [ "$(programs_of "$2")" != "$(major_programs "$2")" ] || install_postgres_major "$2" || skip "PostgreSQL $2 could not be installed, see above"
+  [ "$(programs_of "$2")" != "$(major_programs "$2")" ] || install_postgres_major "$2" || missing_postgres "$2"
   mkdir -p "$1/$2/bin"
   ln -s "$(programs_of "$2")"/{*db,pg*,post*,psql} "$1/$2/bin"
 }

@@ -3,8 +3,9 @@
 set -euo pipefail
 source "$(dirname "$0")/../support/install.sh"
 export PATH=$PATH:$kubernetes_root/bin
-for program in kube-apiserver kubectl etcd; do
-  command -v "$program" >/dev/null || { echo "skipped: $program is not in the PATH, and tests/run.sh --full has not installed it"; exit 77; }
+command -v etcd >/dev/null || skip "etcd is not installed"
+for program in kube-apiserver kubectl; do
+  command -v "$program" >/dev/null || missing_from_conda "$program"
 done
 # No default may lead a test to another cluster.
 unset KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT

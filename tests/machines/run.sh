@@ -9,14 +9,15 @@ case ${2:-} in
   outages | sessions | steady | history | zones) program=$top/tests/machines/$2.py ;;
   *) sed -n '2,5s/^# //p' "$0" >&2 && exit 2 ;;
 esac
+source "$(dirname "$0")/../support/skip.sh"
 as_root=()
 [ "$(id -u)" = 0 ] || as_root=(sudo -n)
-"${as_root[@]}" unshare --net --mount --pid --fork true || exit 77
+"${as_root[@]}" unshare --net --mount --pid --fork true || machine_lacks "root or kernel namespaces"
 export PATH=$PATH:/usr/sbin
 for needed in systemd-nspawn etcdctl pgbackrest pgbouncer iptables mkfs.ext4; do
-  command -v $needed >/dev/null || { echo "skipped: $needed is not installed"; exit 77; }
+  command -v $needed >/dev/null || skip "$needed is not installed"
 done
-/usr/bin/python3 -c 'import psycopg2' || { echo "skipped: psycopg2 is not installed"; exit 77; }
+/usr/bin/python3 -c 'import psycopg2' || skip "psycopg2 is not installed"
 bin=$(realpath -e "$1")
 source "$top/examples/appliance/namespaces.sh"
 source "$top/examples/setup/machines.sh"

@@ -2,9 +2,10 @@
 # recipes.sh BIN: follows the manual on three machines, with the commands and files that its pages show. Machine 9 is a client.
 # Exit status 77 (skipped): the machines are namespaces, which need root or sudo.
 set -euo pipefail
+source "$(dirname "$0")/../support/skip.sh"
 as_root=()
 [ "$(id -u)" = 0 ] || as_root=(sudo -n)
-"${as_root[@]}" unshare --net --mount --pid --fork true || exit 77
+"${as_root[@]}" unshare --net --mount --pid --fork true || machine_lacks "root or kernel namespaces"
 here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../../examples/appliance/namespaces.sh"
 source "$here/../../examples/postgres_programs.sh"

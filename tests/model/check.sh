@@ -2,7 +2,8 @@
 # check.sh: checks failover.pml with spin. The design must hold in both modes, and each planted mistake must be found.
 # check.sh OPTION…: one run that only prints its result, for example `check.sh -DQUORUM=1 -DPLANT=4`.
 set -euo pipefail
-command -v spin >/dev/null || { echo "spin is missing: install the package spin" >&2; exit 77; }
+source "$(dirname "$0")/../support/skip.sh"
+command -v spin >/dev/null || skip "spin is missing: install the package spin"
 model=$(cd "$(dirname "$0")" && pwd)/failover.pml
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -8,7 +8,7 @@ source "$here/../integration/checks.sh"
 major=$("$PG_BIN/postgres" --version | grep -oE '[0-9]+' | sed -n 1p)
 name=spilo-module-$major.so
 [[ ! -e /usr/libexec/spilo/$name && ! -e /usr/local/libexec/spilo/$name ]] ||
-  skip "the agent would find the module that is installed on this machine"
+  machine_lacks "a system without an installed module: the agent would find that one"
 
 ctl() { as_user "$BIN/spiloctl" -c "$WORK/n1.yml" "$@" </dev/null; }
 gives() { [ "$(sql n1 "$2" 2>&1)" = "$1" ]; }
@@ -156,8 +156,8 @@ step_absent() {
 
 step_upgrade_check() {
   local to=18 said
-  [[ -x ${PG_BIN/$major/$to}/postgres && -e $built/spilo-module-$to.so ]] ||
-    skip "PostgreSQL $to or its module is missing"
+  [ -x "${PG_BIN/$major/$to}/postgres" ] || missing_postgres "$to"
+  [ -e "$built/spilo-module-$to.so" ] || skip "this build has no module for PostgreSQL $to"
   said=$(ctl upgrade --to "$to" --check 2>&1)
   check "the check fails without the new version's module" test $? != 0
   check "and names the file" grep -F "spilo-module-$to.so is not beside" <<<"$said"

@@ -10,7 +10,8 @@ source "$here/../support/install.sh"
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
 major=$(cut -d / -f 5 <<<"$PG_BIN")
-version=$(dpkg-query -W -f '${Version}' "postgresql-$major") || skip "the server is not Debian's"
+version=$(dpkg-query -W -f '${Version}' "postgresql-$major") ||
+  machine_lacks "a PostgreSQL server from Debian's packages"
 [ $# = 1 ] || command -v valgrind >/dev/null || skip "Valgrind is not installed"
 
 fetch_source() {

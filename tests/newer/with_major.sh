@@ -3,7 +3,7 @@
 # exit status is 77, which ctest shows as skipped.
 set -eu
 source "$(dirname "$0")/../support/install.sh"
-install_postgres_major "$1" || { echo "skipped: PostgreSQL $1 could not be installed, see above"; exit 77; }
+install_postgres_major "$1" || missing_postgres "$1"
 PG_BIN=$(major_programs "$1")
 export PG_BIN SPILO_TEST_PG_BIN=$PG_BIN
 exec "${@:2}"

@@ -3,7 +3,7 @@
 # the exit status is 77, which ctest shows as skipped.
 set -eu
 source "$(dirname "$0")/../support/install.sh"
-[ -d "$newer_root" ] || { echo "skipped: there are no newer servers in $newer_root; run.sh --full says why it could not fetch them"; exit 77; }
+[ -d "$newer_root" ] || missing_from_debian "the set of newer servers"
 PG_BIN=$(echo "$newer_root"/usr/lib/postgresql/*/bin)
 export PG_BIN SPILO_TEST_PG_BIN=$PG_BIN
 export SPILO_TEST_ETCD=$newer_root/usr/bin/etcd SPILO_TEST_ZOOKEEPER=$newer_root/usr/share/java

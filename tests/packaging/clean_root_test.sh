@@ -7,19 +7,19 @@ top=$(cd "$(dirname "$0")/../.." && pwd)
 source "$top/tests/support/install.sh"
 as_root=()
 [ "$(id -u)" = 0 ] || as_root=(sudo -n)
-"${as_root[@]}" unshare --net --mount --pid --fork true || exit 77
+"${as_root[@]}" unshare --net --mount --pid --fork true || machine_lacks "root or kernel namespaces"
 work=$(mktemp -d /var/tmp/spilo-root.XXXXXX)
 trap '"${as_root[@]}" rm -rf --one-file-system "$work"' EXIT
 chmod 755 "$work"
 mkdir "$work/sources"
-other_sources "$2" "$work/sources" || { echo "skipped: apt has no source of Debian"; exit 77; }
+other_sources "$2" "$work/sources" || machine_lacks "Debian's package sources"
 
 # shellcheck disable=SC2016 # mmdebstrap gives each hook the root as $1
 PATH=$PATH:/usr/sbin:/sbin "${as_root[@]}" unshare --mount mmdebstrap --quiet --variant=apt \
   --mode=root --dpkgopt=force-unsafe-io --skip=cleanup/apt --include=postgresql,procps \
   --setup-hook='mkdir -p "$1/etc/postgresql-common"' \
   --setup-hook='echo "create_main_cluster = false" >"$1/etc/postgresql-common/createcluster.conf"' \
-  "$2" "$work/root" "$work"/sources/* || { echo "skipped: no root of $2, see above"; exit 77; }
+  "$2" "$work/root" "$work"/sources/* || missing_from_debian "the base system of $2"
 
 (cd "$1" && cpack -G DEB -D 'CPACK_COMPONENTS_ALL=programs;shared;python' -B "$work/debs")
 "${as_root[@]}" cp "$work"/debs/*.deb "$work/root/tmp"

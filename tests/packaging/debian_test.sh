@@ -4,6 +4,7 @@
 # With LINT_LIBRARY=1, lintian also checks libspilo-dev. It needs a minute for the static libraries.
 # Exit status 77 (skipped): dpkg needs root or a user namespace, and neither is available.
 set -euo pipefail
+source "$(dirname "$0")/../support/skip.sh"
 build=$1 cxx=$2 cc=$3
 work=$(mktemp -d "${TMPDIR:-/tmp}/spilo-debian.XXXXXX")
 chmod 755 "$work"
@@ -91,7 +92,7 @@ mkdir -p "$root"/var/lib/dpkg/{info,updates,triggers}
 touch "$root/var/lib/dpkg/status"
 if [ "$(id -u)" = 0 ]; then as_user=(setpriv --reuid=postgres --regid=postgres --clear-groups); else as_root=(unshare --map-root-user); fi
 # In a container, an unprivileged user often cannot become root in a namespace of its own. Then use sudo.
-"${as_root[@]}" true 2>/dev/null || { as_root=(sudo -n) && "${as_root[@]}" true; } || exit 77
+"${as_root[@]}" true 2>/dev/null || { as_root=(sudo -n) && "${as_root[@]}" true; } || machine_lacks root
 install_package() {
   PATH=$PATH:/usr/sbin:/sbin "${as_root[@]}" dpkg --root="$root" --force-depends --force-script-chrootless \
     --install "$1" >"$work/dpkg.log" 2>&1 || die "dpkg failed"

@@ -5,8 +5,9 @@
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../support/install.sh"
-[ "$(uname -m)" = x86_64 ] || { echo "skipped: the libraries are for x86-64"; exit 77; }
-{ install_oldest_libraries && install_oldest_python; } || exit 77
+[ "$(uname -m)" = x86_64 ] || machine_lacks "an x86-64 CPU"
+{ install_oldest_libraries && install_oldest_python; } ||
+  missing_from_conda "the set of RHEL 9's libraries"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 chmod 755 "$work"

@@ -5,13 +5,14 @@
 set -euo pipefail
 build=$1 cxx=$2 cc=$3
 here=$(cd "$(dirname "$0")" && pwd)
+source "$here/../support/skip.sh"
 die() { echo "library: $*" >&2; exit 1; }
 
 # Only a mount namespace sees the packages' files in /usr.
 if [ $# = 3 ]; then
   as_root=()
   [ "$(id -u)" = 0 ] || as_root=(sudo -n)
-  "${as_root[@]}" unshare --mount true || exit 77
+  "${as_root[@]}" unshare --mount true || machine_lacks "root or mount namespaces"
   work=$(mktemp -d /tmp/spilo-library-XXXXXX)
   trap '"${as_root[@]}" rm -rf "$work"' EXIT
   chmod 755 "$work"
@@ -59,7 +60,7 @@ examples=$here/../../examples/embedding
 finds_plugin app/members
 finds_plugin app/client
 
-mount -t overlay overlay -o "ro,lowerdir=$PWD/root/usr:/usr" /usr || exit 77
+mount -t overlay overlay -o "ro,lowerdir=$PWD/root/usr:/usr" /usr || machine_lacks overlayfs
 compile "$cc" spilo-c "$here/front/agent.c" in_c
 compile "$cxx" spilo "$examples/agent.cpp" in_cxx -std=c++20
 finds_plugin app/in_c

@@ -8,7 +8,7 @@ network=host
 source "$1/tests/appliance/podman.sh"
 # shellcheck source=../support/install.sh
 source "$1/tests/support/install.sh"
-helm=$(kubernetes_program helm) || { echo "skipped: Helm is not installed"; exit 77; }
+helm=$(kubernetes_program helm) || missing_from_conda Helm
 script=$1/cmake/release.sh build=$2 files="$work/a release"
 version=$("$build/bin/spilod" --version | cut -d ' ' -f 2) architecture=$(dpkg --print-architecture)
 export BUILD_OPTIONS="--network host --pull=never"
@@ -16,7 +16,7 @@ export BUILD_OPTIONS="--network host --pull=never"
 # The script runs the build tool as root. With an overlay, the build directory stays as it is. podman.sh has mounted a private /run.
 mkdir /run/upper /run/overlay
 mount -t overlay overlay -o "lowerdir=$build,upperdir=/run/upper,workdir=/run/overlay" "$build" ||
-  { echo "skipped: can't mount an overlay on $build"; exit 77; }
+  machine_lacks "an overlay file system for $build"
 
 release() { "$script" --build "$build" --engine podman --no-arm64 --output "$files" "$@" >"$work/release.log" 2>&1; }
 refused() { # refused PATTERN ARGUMENT…

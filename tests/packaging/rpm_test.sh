@@ -4,10 +4,11 @@
 # Exit status 77 (skipped): rpm or rpmlint is missing, or there is no root or sudo.
 set -euo pipefail
 top=$(cd "$(dirname "$0")/../.." && pwd)
-command -v rpmbuild rpmlint >/dev/null || { echo "skipped: rpm is not installed"; exit 77; }
+source "$top/tests/support/skip.sh"
+command -v rpmbuild rpmlint >/dev/null || skip "rpm is not installed"
 as_root=()
 [ "$(id -u)" = 0 ] || as_root=(sudo -n)
-"${as_root[@]}" true || exit 77
+"${as_root[@]}" true || machine_lacks root
 work=$(mktemp -d)
 trap '"${as_root[@]}" rm -rf "$work"' EXIT
 die() { echo "rpm: $*" >&2; exit 1; }

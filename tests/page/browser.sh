@@ -2,8 +2,9 @@
 # With SPILO_SCREENSHOTS=DIRECTORY, the tests keep their screenshots there.
 BIN=$1 STORE=etcd
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+source "$here/../support/skip.sh"
 chromium=$(command -v chromium-headless-shell || command -v chromium) ||
-  { echo "Chromium is missing; install the package chromium-headless-shell"; exit 77; }
+  missing_from_debian chromium-headless-shell
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
 

@@ -4,7 +4,7 @@ set -uo pipefail
 BIN=$1 STORE=sqlite
 here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../support/install.sh"
-prometheus=$(prometheus_program prometheus) || { echo "prometheus is missing; tests/run.sh --full unpacks it"; exit 77; }
+prometheus=$(prometheus_program prometheus) || missing_from_debian Prometheus
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
 example=$here/../../examples/prometheus

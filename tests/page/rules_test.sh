@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 source tests/support/install.sh
 die() { echo "FAILED: $*" >&2; exit 1; }
-promtool=$(prometheus_program promtool) || { echo "promtool is missing; tests/run.sh --full unpacks it"; exit 77; }
+promtool=$(prometheus_program promtool) || missing_from_debian promtool
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 rules=examples/prometheus/alerts.yml
@@ -32,7 +32,7 @@ render() {
   "$promtool" check rules "$work/rules.yml"
 }
 check_chart() {
-  helm=$(kubernetes_program helm) || { echo "helm is missing; put it into the PATH, or install micromamba"; exit 77; }
+  helm=$(kubernetes_program helm) || missing_from_conda Helm
   export KUBECONFIG=/dev/null
   [[ $("$helm" template db examples/kubernetes/chart) != *monitoring.coreos.com* ]] || die "the default needs the Prometheus operator"
   render monitoring.manualUrl=https://git.example/spilo/,monitoring.labels.release=metrics,router.enabled=true

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
 # Checks the types in the scripts of the status page.
-command -v tsc >/dev/null || { echo "tsc is missing; install the package node-typescript"; exit 77; }
+source "$(dirname "$0")/../support/skip.sh"
+command -v tsc >/dev/null || missing_from_debian node-typescript
 exec tsc -p "$(dirname "$0")/../../libspilo/src/status_page/web/jsconfig.json"

@@ -5,7 +5,7 @@ set -euo pipefail
 source "$(dirname "$0")/checks.sh"
 # shellcheck source=../support/install.sh
 source "$examples/../tests/support/install.sh"
-helm=$(kubernetes_program helm) || { echo "helm is missing; put it into the PATH, or install micromamba"; exit 77; }
+helm=$(kubernetes_program helm) || missing_from_conda Helm
 export KUBECONFIG=/dev/null
 
 work=$(mktemp -d)

@@ -2,13 +2,19 @@
 build=$(realpath "${1:?the argument is the build directory}") namespace=test
 # shellcheck source=../../examples/kubernetes/release.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../examples/kubernetes/release.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/../support/skip.sh"
 say() { echo "== $* ($SECONDS s)"; }
 die() { echo "FAILED: $*" >&2; exit 1; }
 same() { [ "$2" = "$3" ] || die "$1: expected '$3', but got '$2'"; } # same WHAT ACTUAL EXPECTED
 
 # skip_without_cluster NODES: ends the test with status 77 and the reason, if such a cluster can't run here.
 skip_without_cluster() {
-  "$cluster" check "$1" || exit 77
+  local reason
+  reason=$("$cluster" check "$1" 2>&1) || case $reason in
+    *micromamba) missing_from_conda "${reason%% *}" ;;
+    *'install the packages'*) skip "$reason" ;;
+    *) machine_lacks "root or a kernel feature: ${reason##*$'\n'}" ;;
+  esac
   export IMAGE_ROOT=${IMAGE_ROOT:-$build/appliance}
 }
 
@@ -33,7 +39,7 @@ make_parent() {
 released_chart() {
   mkdir -p "$1"
   git -c safe.directory='*' -C "$examples/.." archive "$2:examples/kubernetes/chart" | tar -x -C "$1" ||
-    { echo "skipped: git can't read the release $2 here; use a full clone"; exit 77; }
+    machine_lacks "the git history with the release $2; use a full clone"
 }
 
 # helm_refuses TEXT ARGUMENT…: Helm fails with a message that has TEXT.

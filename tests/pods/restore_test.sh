@@ -6,7 +6,7 @@ set -euo pipefail
 source "$(dirname "$0")/checks.sh"
 # shellcheck source=../support/install.sh
 source "$examples/../tests/support/install.sh"
-[ -d "$s3_root" ] || { echo "skipped: there is no S3 server in $s3_root; run.sh --full says why it could not fetch one"; exit 77; }
+[ -d "$s3_root" ] || missing_from_debian "the S3 server moto"
 namespace=shop
 in_cluster 1
 cd "${CLUSTER:?}"

@@ -7,10 +7,10 @@ here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../support/install.sh"
 if [ "$2" = oldest ]; then
   root=$el9_root/python
-  install_oldest_python || exit 77
+  install_oldest_python || missing_from_conda "Python 3.9"
 else
   root=$consul_cache/python-3.15
-  install_from_conda "$root" python=3.15 || exit 77
+  install_from_conda "$root" python=3.15 || missing_from_conda "Python 3.15"
 fi
 export PYTHONPATH=$here/../../libspilo/python PYTHONDONTWRITEBYTECODE=1 LD_LIBRARY_PATH=$1
 exec "$root/bin/python3" -m unittest discover -s "$here"

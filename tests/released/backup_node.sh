@@ -8,7 +8,7 @@ source "$here/../integration/checks.sh"
 source "$here/../integration/scenarios/backup.sh"
 
 create_backup_node() {
-  install_postgres_major 15 || skip "PostgreSQL 15 could not be installed, see above"
+  install_postgres_major 15 || missing_postgres 15
   WAL_SEGMENT_MB=1 cluster_create n1
   # Without compression, the archive of the whole repository is a third of the size.
   echo "backup: {repository: $WORK/repository, compression: none}" >>"$WORK/n1.yml"

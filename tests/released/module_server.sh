@@ -6,7 +6,7 @@ PG_BIN=$(major_programs 15)
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
 
-install_postgres_major 15 || skip "PostgreSQL 15 could not be installed, see above"
+install_postgres_major 15 || missing_postgres 15
 [ -e "$BIN/spilo-module-15.so" ] || skip "this build has no module for PostgreSQL 15"
 cluster_create n1
 

@@ -77,7 +77,7 @@ step_slow_logins() {
 # From here on, router 1 has the newest PgBouncer.
 step_newest() {
   local binary=$pgbouncer_next_root/usr/sbin/pgbouncer
-  [ -x "$binary" ] || skip "the newest PgBouncer is missing; tests/run.sh --full unpacks it"
+  [ -x "$binary" ] || missing_from_debian "the newest PgBouncer"
   sed -i "s|pgbouncer_binary: .*|pgbouncer_binary: $binary|" "$WORK/n1.yml"
   kill "${ROUTER[1]}"
   soon is '' router_pids 1

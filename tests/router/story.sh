@@ -10,10 +10,9 @@ here=$(cd "$(dirname "$0")" && pwd)
 BIN=$(realpath "$1") STORE=$2 NETWORK=1 TTL=${TTL:-12} RETRY_TIMEOUT=$((TTL < 6 ? 1 : 4)) WAL_SEGMENT_MB=1 PATH=$PATH:/usr/sbin
 shift 2
 source "$here/../support/install.sh"
-skip() { echo "skipped: $*"; exit 77; }
-[ -x "$pgbouncer_root/usr/sbin/pgbouncer" ] || skip "PgBouncer 1.24 is missing; tests/run.sh --full unpacks it"
+[ -x "$pgbouncer_root/usr/sbin/pgbouncer" ] || missing_from_debian "PgBouncer 1.24"
 if [[ " $* " = *" upgrade"* ]]; then
-  { install_postgres_major 15 && install_postgres_major 18; } || skip "PostgreSQL 15 or 18 is missing"
+  for major in 15 18; do install_postgres_major $major || missing_postgres $major; done
   PG_BIN=$majors_root/15/bin
 fi
 source "$here/../../examples/cluster.sh"

@@ -52,7 +52,7 @@ of_image=("$sizes" x-image-defaults postgresql.channel_binding
 print_config SCOPE=demo ETCD3_HOSTS=10.0.0.9:2379 >image
 check image "${of_image[@]}"
 
-helm=$(kubernetes_program helm) || { echo "helm is missing, so the chart is left out"; exit 0; }
+helm=$(kubernetes_program helm) || { echo "skipped: the chart, because Helm is missing"; exit 0; }
 KUBECONFIG=/dev/null "$helm" template demo "$top/examples/kubernetes/chart" >objects
 login=$(sed -n 's/.*RESTAPI_LOGIN, value: "\([a-z]*\)".*/\1/p' objects)
 configuration=$(sed -n 's/\\//g; s/^  SPILO_CONFIGURATION: "\(.*\)"$/\1/p' objects)

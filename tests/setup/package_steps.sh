@@ -61,7 +61,8 @@ step_rpm_layout() {
 package_of_release() {
   local name
   mkdir -p old/build/bin
-  git -c "safe.directory=$top" -C "$top" archive "$1" | tar -x -C old || exit 77
+  git -c "safe.directory=$top" -C "$top" archive "$1" | tar -x -C old ||
+    machine_lacks "the git history with the release $1; use a full clone"
   cmake -S old -B old/build -G Ninja -DSPILO_BUILD_TESTS=OFF -DCMAKE_SKIP_RPATH=ON >/dev/null
   cp "$2"/{spilod,spiloctl,spilo-{guard,backup,router,setup}} old/build/bin
   for name in bin/spilo-{appliance,rollout,any-user.so}; do cp "$2/spilod" "old/build/$name"; done

@@ -142,7 +142,8 @@ step_own_store() {
       ;;
     consul)
       echo "consul: {host: '$host:8500'}" >store.yml
-      store=("$(consul_program)" agent -dev -bind 127.0.0.1 -client "$host" -hcl 'disable_update_check = true') || exit 77
+      store=("$(consul_program)" agent -dev -bind 127.0.0.1 -client "$host" -hcl 'disable_update_check = true') ||
+        skip "Consul is not installed"
       ;;
     zookeeper)
       echo "zookeeper: {hosts: ['$host:2181']}" >store.yml

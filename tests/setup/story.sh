@@ -3,11 +3,12 @@
 # The first step makes the cluster. No acknowledged row may be missing after a step.
 # Exit status 77 (skipped): the machines need root or sudo, and systemd-nspawn.
 set -Eeuo pipefail
+source "$(dirname "$0")/../support/skip.sh"
 as_root=()
 [ "$(id -u)" = 0 ] || as_root=(sudo -n)
-"${as_root[@]}" unshare --net --mount --pid --fork true || exit 77
+"${as_root[@]}" unshare --net --mount --pid --fork true || machine_lacks "root or kernel namespaces"
 for program in systemd-nspawn etcdctl pgbackrest /usr/sbin/pgbouncer; do
-  command -v $program >/dev/null || { echo "skipped: $program is not installed"; exit 77; }
+  command -v $program >/dev/null || skip "$program is not installed"
 done
 top=$(cd "$(dirname "$0")/../.." && pwd)
 bin=$(realpath "$1")

@@ -2,6 +2,7 @@
 # (PostgreSQL), `headers` (of the installed servers) and `wal2json` are not names of packages: what they stand for depends on the release.
 source "$(dirname "${BASH_SOURCE[0]}")/../../examples/postgres_programs.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/skip.sh"
 # GCC 16 and CMake 4.4 must come first in the PATH if Debian's are older. Debian's g++ builds the earlier releases for the tests.
 build_packages=(cmake make ninja-build g++ pkg-config boost libpq-dev
   libfmt-dev libcli11-dev libssl-dev libyaml-cpp-dev libsqlite3-dev libzookeeper-st-dev doctest-dev server headers util-linux procps file dpkg-dev)

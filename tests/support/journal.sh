@@ -1,5 +1,6 @@
-# Sourced by tests/run.sh: runs ctest, and records each passed test at once. An interrupted run can then continue.
-# JOURNAL is a file. Its first line names the sources. Each further line has a build directory and the name of a test.
+# Sourced by tests/run.sh: runs ctest, and records each result at once. An interrupted run can then continue.
+# JOURNAL is a file. Its first line names the sources. Each further line is a `Result` of results.py.
+results_script=$(realpath "$(dirname "${BASH_SOURCE[0]}")/results.py")
 
 # Prints a checksum of all files that a build or a test reads.
 sources_checksum() {
@@ -15,31 +16,39 @@ journal_open() {
   [ ! -s "$JOURNAL" ] || earlier=$(head -n 1 "$JOURNAL")
 
   if [ "$2" != never ] && [ "$earlier" = "$sources" ]; then
+    journal_keep_passed
     echo "continuing: $(journal_count) tests have passed already; delete $JOURNAL to run them again"
   elif [ "$2" = always ] && [ -n "$earlier" ]; then
+    journal_keep_passed
     echo "continuing: $(journal_count) tests have passed already, but the sources have changed since then"
   else
     mkdir -p "$(dirname "$JOURNAL")"
     echo "$sources" >"$JOURNAL"
   fi
 }
-journal_count() { tail -n +2 "$JOURNAL" | sort -u | wc -l; }
+# Keeps the tests whose last result is a pass. All other tests run again.
+journal_keep_passed() {
+  awk -F '\t' 'NR == 1 { print; next } { last[$1, $2] = $3 == "passed" ? $0 : "" }
+    END { for (test in last) if (last[test] != "") print last[test] }' "$JOURNAL" >"$JOURNAL.new"
+  mv "$JOURNAL.new" "$JOURNAL"
+}
+journal_count() { tail -n +2 "$JOURNAL" | cut -f 1,2 | sort -u | wc -l; }
+# journal_summary [--strict]: prints the closing lines, and fails if the run has failed.
+journal_summary() { "$results_script" "$JOURNAL" summarize "$@"; }
 
 count_tests() { ctest --test-dir "$1" -N "${@:2}" 2>/dev/null | sed -n 's/^Total Tests: //p'; } # count_tests BUILD_DIR ARGUMENT…
 
 # journal_run BUILD_DIR ARGUMENT…: runs the tests that these arguments of ctest select, except those that have passed.
 journal_run() {
-  local build=$1 passed line
+  local build=$1 passed
   shift
-  passed=$(awk -v build="$build" '$1 == build { printf "%s%s", bar, $2; bar = "|" }' "$JOURNAL")
+  passed=$(awk -F '\t' -v build="$build" '$1 == build && $3 == "passed" { printf "%s%s", bar, $2; bar = "|" }' "$JOURNAL")
   if [ -n "$passed" ]; then
     set -- "$@" -E "^($passed)\$"
     [ "$(count_tests "$build" "$@")" != 0 ] || return 0
   fi
 
-  ctest --test-dir "$build" --output-on-failure --no-tests=error "$@" | while IFS= read -r line; do
-    [[ ! $line =~ ^\ *[0-9]+/[0-9]+\ Test\ +#[0-9]+:\ ([^ ]+)\ \.*\ +Passed ]] || echo "$build ${BASH_REMATCH[1]}" >>"$JOURNAL"
-    printf '%s\n' "$line"
-  done
-  return "${PIPESTATUS[0]}"
+  # Only with --verbose does ctest show why a test was skipped.
+  ctest --test-dir "$build" --verbose --no-tests=error "$@" | "$results_script" "$JOURNAL" record "$build"
+  [ "${PIPESTATUS[*]}" = "0 0" ]
 }

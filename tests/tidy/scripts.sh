@@ -20,7 +20,7 @@ mapfile -t python < <(find . -name '*.py' -not -path './build*' | sort)
 flake8 "${python[@]}" || bad=1
 # Each year's black has its own style. This project follows that of 2023, which is in Debian 12.
 if [[ $(black --version) != 'black, 23.'* ]]; then
-  echo "scripts: the format of Python is not checked, because this is not black 23"
+  echo "skipped: the format of Python, because this is not black 23"
 elif ! black --quiet --check --diff --line-length 100 "${python[@]}"; then
   echo '`black --line-length 100` on these files mends their format'
   bad=1

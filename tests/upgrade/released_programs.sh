@@ -3,6 +3,7 @@
 # unless they are in CACHE_DIR, or SPILO_RELEASED_BIN names such a directory. PROGRAMS names further programs.
 # Exit status 77 (skipped): there is no such history.
 set -euo pipefail
+source "$(dirname "$0")/../support/skip.sh"
 commit=$2
 source=$(cd "$(dirname "$0")/../.." && pwd)
 read -ra further <<<"${PROGRAMS:-}"
@@ -12,10 +13,8 @@ bin=${SPILO_RELEASED_BIN:-$1/$commit${PROGRAMS:+-${PROGRAMS// /-}}}
 exec 9<"$1"
 flock 9
 if [ -z "${SPILO_RELEASED_BIN:-}" ] && [ ! -d "$bin" ]; then
-  git -C "$source" cat-file -e "$commit^{commit}" || {
-    echo "skipped: git can't read the release $commit here. Use a full clone, or set SPILO_RELEASED_BIN to a directory with its programs." >&2
-    exit 77
-  }
+  git -C "$source" cat-file -e "$commit^{commit}" ||
+    machine_lacks "the git history with the release $commit; use a full clone, or set SPILO_RELEASED_BIN to a directory with its programs"
   work=$(mktemp -d "$1/build.XXXXXX")
   trap 'rm -rf "$work"' EXIT
   git -C "$source" archive "$commit" | tar -x -C "$work"

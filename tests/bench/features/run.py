@@ -118,7 +118,7 @@ def main() -> None:
     if rows:
         print_table(rows)
     for what, reason in skipped.items():
-        print(f"skipped {what}: {reason}")
+        print(f"skipped: {what}: {reason}")
     if failed := [one for one in SCRIPTS if one in options.only and not run_script(one, options)]:
         sys.exit(f"failed: {', '.join(failed)}")
 

@@ -156,7 +156,7 @@ scenario_backup_tablespace() {
 # The S3 server is moto. HAProxy in front of it adds TLS, which pgBackRest needs.
 scenario_backup_s3() {
   local s3_port tls_port servers
-  [ -d "$s3_root" ] || skip "there is no S3 server in $s3_root; run.sh --full says why it could not fetch one"
+  [ -d "$s3_root" ] || missing_from_debian "the S3 server moto"
   [ -z "$WORK" ] || end_cluster
   WORK=$(mktemp -d "${TMPDIR:-/tmp}/spilo-cluster-XXXXXX")
   free_port s3_port

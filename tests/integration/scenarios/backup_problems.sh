@@ -147,7 +147,7 @@ scenario_backup_problems() {
 scenario_backup_refuses_upgrade() {
   # pgBackRest 2.55 is the first release that knows PostgreSQL 18.
   printf '%s\n' "pgBackRest 2.55" "$(pgbackrest version)" | sort -VC &&
-    skip "$(pgbackrest version) knows PostgreSQL $TO"
+    machine_lacks "a pgBackRest that does not know PostgreSQL $TO"
   two_versions
   mounted_cluster "$(distant_schedule)" n1 n2
   upgrade_fails --force

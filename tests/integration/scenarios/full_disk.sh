@@ -16,7 +16,7 @@ fill_disk_of_n1() {
 scenario_full_disk() {
   [ -z "$WORK" ] || end_cluster
   WAL_SEGMENT_MB=1 cluster_create n1 n2
-  mount -t tmpfs -o "size=100m,uid=$(as_user id -u)" tmpfs "$WORK/n1" || skip "no tmpfs"
+  mount -t tmpfs -o "size=100m,uid=$(as_user id -u)" tmpfs "$WORK/n1" || machine_lacks tmpfs
   as_user mkdir "$WORK/archive"
   "$here/../manual/merge_yaml.py" "$WORK/n1.yml" <<<"postgresql: {parameters: {archive_mode: 'on',
     archive_command: 'test ! -e $WORK/away && cp %p $WORK/archive/%f'}}"
