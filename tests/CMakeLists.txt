@@ -91,3 +91,17 @@ foreach(group IN LISTS groups)
   get_filename_component(folder ${group} DIRECTORY)
   add_subdirectory(${folder})
 endforeach()
+
+# These tests read pages: they run a page's commands, compare it with the code, or install it. They get the label `markdown`, so that an interrupted run
+# repeats them after an edit of a page.
+set(page_readers alerts_file "appliance_(tests|files|readme|demo|update)" cli_runs front_reference "go_.*" "manual_.*" "packaging_.*" plugin_guide
+  "pods_(clients|restore)" "python_.*" rest_tests "router_(newest|recipes|sessions).*" "setup_(packages_.*|demo)" tidy unit_tests)
+list(JOIN page_readers | page_readers)
+foreach(group IN LISTS groups)
+  get_filename_component(folder ${group} DIRECTORY)
+  get_directory_property(tests DIRECTORY ${folder} TESTS)
+  list(FILTER tests INCLUDE REGEX "^(${page_readers})$")
+  if(tests)
+    set_property(TEST ${tests} DIRECTORY ${folder} APPEND PROPERTY LABELS markdown)
+  endif()
+endforeach()

@@ -76,14 +76,14 @@ step_slow_logins() {
 
 # From here on, router 1 has the newest PgBouncer.
 step_newest() {
-  local binary=$pgbouncer_next_root/usr/sbin/pgbouncer
-  [ -x "$binary" ] || missing_from_debian "the newest PgBouncer"
-  sed -i "s|pgbouncer_binary: .*|pgbouncer_binary: $binary|" "$WORK/n1.yml"
+  PGBOUNCER=$pgbouncer_next_root/usr/sbin/pgbouncer
+  [ -x "$PGBOUNCER" ] || missing_from_debian "the newest PgBouncer"
+  sed -i "s|pgbouncer_binary: .*|pgbouncer_binary: $PGBOUNCER|" "$WORK/n1.yml"
   kill "${ROUTER[1]}"
   soon is '' router_pids 1
   : >"$WORK/router1.log"
   router_start 1
   soon admits 1 ''
-  say "$("$binary" --version | sed -n 1p)"
+  say "$("$PGBOUNCER" --version | sed -n 1p)"
 }
 step_no_refusals() { need not grep 'refused a' "$WORK/router1.log"; }

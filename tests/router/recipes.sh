@@ -105,7 +105,7 @@ start_plain_pgbouncer() { # start_plain_pgbouncer SETTING…: on port 7432; sets
     auth_type=scram-sha-256 "auth_file=$WORK/users" client_tls_sslmode=require \
     "client_tls_cert_file=$WORK/router.crt" "client_tls_key_file=$WORK/router.key" server_tls_sslmode=require \
     "$@" >"$WORK/plain.ini"
-  helper plain become setsid "$pgbouncer_root/usr/sbin/pgbouncer" "$WORK/plain.ini"
+  helper plain become setsid "$PGBOUNCER" "$WORK/plain.ini"
   soon app 1 7432 'SELECT 1'
 }
 step_throughput() {

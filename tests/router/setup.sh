@@ -60,7 +60,7 @@ router:
   pool_size: 4
   max_lag: 1MB
   shutdown_timeout: 600
-  pgbouncer_binary: $pgbouncer_root/usr/sbin/pgbouncer
+  pgbouncer_binary: $PGBOUNCER
 YAML
 
   router_start 1 # before the cluster exists
@@ -74,7 +74,7 @@ YAML
 
 finish() {
   local status=$? pid name
-  [ $status = 0 ] || tail -n 25 "$WORK"/{n?,router?,spiloctl,last}.log >&2
+  [[ $status = 0 || $status = 77 ]] || tail -n 25 "$WORK"/{n?,router?,spiloctl,last}.log >&2
   for pid in "${HELPERS[@]}"; do ! grep -qsx "PPid:.$$" "/proc/$pid/status" || kill "$pid"; done
   for name in "${!ROUTER[@]}"; do router_kill "$name"; done
   cluster_destroy

@@ -14,11 +14,11 @@ basic_packages=(lld openssl curl python3 etcd-server libzookeeper-java default-j
 # out the one for etcd. So python3-etcd is in this list.
 full_packages=(clang-22 libclang-rt-22-dev clang-tidy-22 clang-format-22 shellcheck mypy iproute2 iptables e2fsprogs mount haproxy locales pgbackrest
   patroni python3-etcd python3-consul python3-kazoo python3-psycopg2 patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose
-  php-cli php-pgsql black flake8 eslint python3-pip wal2json "${wheel_packages[@]}"
+  php-cli php-pgsql black flake8 eslint python3-pip wal2json golang-go "${wheel_packages[@]}"
   mmdebstrap less nano systemd-container etcd-client "${pod_packages[@]}")
 # Only for tests with the label `long`.
 long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java libhikaricp-java python3-psycopg nodejs keepalived
-  golang-go golang-github-lib-pq-dev python3-asyncpg python3-django python3-sqlalchemy rpm rpmlint valgrind)
+  golang-github-lib-pq-dev python3-asyncpg python3-django python3-sqlalchemy rpm rpmlint valgrind)
 
 is_installed() {
   case "$1" in

@@ -1,30 +1,37 @@
 # Sourced by tests/run.sh: runs ctest, and records each result at once. An interrupted run can then continue.
-# JOURNAL is a file. Its first line names the sources. Each further line is a `Result` of results.py.
+# JOURNAL is a file. Its first line has the checksums of the sources and of the pages. Each further line is a `Result` of results.py.
 results_script=$(realpath "$(dirname "${BASH_SOURCE[0]}")/results.py")
 
-# Prints a checksum of all files that a build or a test reads.
-sources_checksum() {
-  find . \( -path './build*' -o -path ./.git -o -path ./.cache -o -name __pycache__ \) -prune -o -type f -print0 |
+checksum() { # checksum CONDITION…: of the files that a build or a test can read, and that fit these arguments of `find`
+  find . \( -path './build*' -o -path ./.git -o -path ./.cache -o -name __pycache__ \) -prune -o -type f "$@" -print0 |
     LC_ALL=C sort -z | xargs -0 sha256sum | sha256sum | cut -d' ' -f1
 }
 
 # journal_open FILE never|unchanged|always: the second argument tells when the passed tests of an earlier run still count.
+# With `unchanged`, an edit of a page voids only the results of the tests with the label `markdown`.
 journal_open() {
-  local sources earlier=""
+  local sources pages earlier="" earlier_pages=""
   JOURNAL=$1
-  sources=$(sources_checksum)
-  [ ! -s "$JOURNAL" ] || earlier=$(head -n 1 "$JOURNAL")
+  sources=$(checksum ! -name '*.md') pages=$(checksum -name '*.md')
+  [ ! -s "$JOURNAL" ] || read -r earlier earlier_pages <"$JOURNAL"
 
   if [ "$2" != never ] && [ "$earlier" = "$sources" ]; then
     journal_keep_passed
+    [[ $2 = always || $earlier_pages = "$pages" ]] || journal_forget_readers "$sources $pages"
     echo "continuing: $(journal_count) tests have passed already; delete $JOURNAL to run them again"
   elif [ "$2" = always ] && [ -n "$earlier" ]; then
     journal_keep_passed
     echo "continuing: $(journal_count) tests have passed already, but the sources have changed since then"
   else
     mkdir -p "$(dirname "$JOURNAL")"
-    echo "$sources" >"$JOURNAL"
+    echo "$sources $pages" >"$JOURNAL"
   fi
+}
+journal_forget_readers() { # journal_forget_readers FIRST_LINE: forgets the tests that read pages, in each build directory
+  local readers
+  readers=$(list_tests build -L '^markdown$' | xargs)
+  awk -F '\t' -v first="$1" -v readers=" $readers " 'NR == 1 { print first } NR > 1 && !index(readers, " " $2 " ")' "$JOURNAL" >"$JOURNAL.new"
+  mv "$JOURNAL.new" "$JOURNAL"
 }
 # Keeps the tests whose last result is a pass. All other tests run again.
 journal_keep_passed() {
@@ -37,6 +44,8 @@ journal_count() { tail -n +2 "$JOURNAL" | cut -f 1,2 | sort -u | wc -l; }
 journal_summary() { "$results_script" "$JOURNAL" summarize "$@"; }
 
 count_tests() { ctest --test-dir "$1" -N "${@:2}" 2>/dev/null | sed -n 's/^Total Tests: //p'; } # count_tests BUILD_DIR ARGUMENT…
+# list_tests BUILD_DIR ARGUMENT…: prints the names, without those of the tests that only set up a fixture for them.
+list_tests() { ctest --test-dir "$1" -N -FA '.*' "${@:2}" 2>/dev/null | sed -nE 's/^ *Test +#[0-9]+: //p'; }
 
 # journal_run BUILD_DIR ARGUMENT…: runs the tests that these arguments of ctest select, except those that have passed.
 journal_run() {

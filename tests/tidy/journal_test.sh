@@ -12,6 +12,7 @@ add_test(first sh -c "echo first >>ran")
 add_test(first_fails sh -c "echo first_fails >>ran; test -e fixed")
 add_test(interrupts sh -c "echo interrupts >>ran; test -e fixed || kill -9 $PPID")
 add_test(last sh -c "echo last >>ran")
+set_tests_properties(last PROPERTIES LABELS markdown)
 CMAKE
 
 expect() { # expect WHEN_TO_CONTINUE passes|fails TESTS_THAT_RUN
@@ -30,4 +31,8 @@ expect never passes "first first_fails interrupts last"
 echo two >source.txt
 expect always passes ""
 expect unchanged passes "first first_fails interrupts last"
+echo edited >manual.md
+expect always passes ""
+expect unchanged passes "last"
+expect unchanged passes ""
 [ "$(journal_count)" = 4 ]
