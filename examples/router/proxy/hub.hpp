@@ -68,6 +68,7 @@ struct Hub {
   KeyCache keys;
 
   std::map<Service, Seats> clients;
+  Seats wide_rows;  // one for each `wide_unit` that the sessions' buffers take
   std::map<std::tuple<Service, std::string, std::string>, Seats> pools;  // by role and database
   // The ends of transactions that have waited for their client.
   struct {

@@ -176,10 +176,19 @@ void Relay::discard_requests() {
   });
 }
 
+void Relay::count_wide_buffers() {
+  const auto bytes =
+      client_.stream->out.capacity() + (backend_.stream ? backend_.stream->in.capacity() : 0);
+  while (wide_seats_.size() < bytes / wide_unit) wide_seats_.push_back(hub_.wide_rows.take());
+  while (wide_seats_.size() > bytes / wide_unit) wide_seats_.pop_back();
+}
+
 void Relay::read_answers() {
   auto& stream = *backend_.stream;
   if (order_ == Order::abandon) stream.drain();
   if (!stream.in.empty()) last_answer_ = clock_now();
+  count_wide_buffers();
+  const auto whole = hub_.wide_rows.taken() < most_wide_units ? whole_answer : buffer_size;
 
   // After a ReadyForQuery, the client may expect the next answers at once.
   for (std::size_t due = 0;
@@ -190,7 +199,7 @@ void Relay::read_answers() {
       take_answer(piece);
       return true;
     };
-    consume(backend_.framer, stream.in, whole_answer, take, rows_of_server);
+    consume(backend_.framer, stream.in, whole, take, rows_of_server);
   }
   check_server();
 }
@@ -236,6 +245,7 @@ bool Relay::flush() {
   }
   client.await(client.in.size() < whole_request() &&
                (upstream == nullptr || upstream->out.size() < buffer_size));
+  count_wide_buffers();
   return ended() == before;
 }
 

@@ -136,6 +136,7 @@ class Relay final : public Task {
   void note_passage();
   void discard_requests();
   void read_answers();
+  void count_wide_buffers();
   void take_answer(const Piece& piece);
   void note_position();
   void join_server();
@@ -194,6 +195,7 @@ class Relay final : public Task {
   bool is_called_ = false;        // by take_turn()
   bool leaves_ = false;           // the client has sent Terminate
   Time last_answer_{};
+  std::vector<Seat> wide_seats_;  // in Hub::wide_rows
   ListedClient listed_;
 };
 

@@ -13,6 +13,9 @@ namespace router::proxy {
 inline constexpr std::size_t buffer_size = 16 << 10;
 // The same for an answer. Inside a message, the client can get no error about a lost server.
 inline constexpr std::size_t whole_answer = 2 << 20;
+// While all sessions together buffer this many units, an answer passes in pieces like a request.
+inline constexpr std::size_t wide_unit = 128 << 10;
+inline constexpr int most_wide_units = 1024;
 inline constexpr std::size_t longest_message = 1 << 30;  // as in PostgreSQL
 inline constexpr std::size_t longest_startup = 10'000;   // as in PostgreSQL
 inline constexpr std::size_t longest_name = 63;          // PostgreSQL cuts a longer one
