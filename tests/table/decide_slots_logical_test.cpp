@@ -227,6 +227,8 @@ TEST_CASE("decide: a replica restarts for a logical slot only if it must, and on
     member(c, "n3").replication_state = "streaming";
     REQUIRE(starts(ha::TaskKind::restart));
     member(c, "n3").replication_state.clear();
+    CHECK(!starts(ha::TaskKind::restart));
+    std::erase_if(c.cluster().members, [](const auto& one) { return one.name == NodeName("n3"); });
   }
   SUBCASE("a member with an earlier turn has waited for the same restart") {
     auto earlier = member(c, "n3");

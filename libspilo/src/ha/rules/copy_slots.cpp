@@ -79,16 +79,14 @@ bool needs_restart(const Situation& s, const std::vector<std::string>& slots, bo
 
 // Whether commits need this standby, because the others are down.
 bool is_last_standby(const Situation& s) {
-  int others = 0;
   int streaming = 0;
   for (const auto& member : s.cluster->members) {
     if (member.name == s.id.node || member.name == s.cluster->leader->holder) continue;
     if (!duties::keeps_copies(s, member.name, member.tags)) continue;
-    ++others;
     if (member.replication_state == "streaming") ++streaming;
   }
   return s.synchronous && s.config.synchronous_mode_strict &&
-         streaming < std::min(others, s.config.synchronous_node_count);
+         streaming < s.config.synchronous_node_count;
 }
 
 // Whether this replica may restart for copies that it could have made from `ready` on.
