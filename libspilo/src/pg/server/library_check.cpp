@@ -83,8 +83,11 @@ Async<void> LibraryCheck::check_in_background() {
 
 boost::asio::awaitable<bool> LibraryCheck::needs_restart_to_lead(TimePoint deadline) {
   watch(postmaster_.pid());
-  auto query = fmt::format(
-      "{} UNION {} UNION ({})", own_libraries_sql(), configured_libraries_sql, libraries_of_logins);
+  // Each role may set local_preload_libraries, so a superuser must not load what that names.
+  auto query = fmt::format("{} UNION {} UNION ({} AND name = 'session_preload_libraries')",
+                           own_libraries_sql(),
+                           configured_libraries_sql,
+                           libraries_of_logins);
   const auto found = co_await find_unloadable(std::move(query), deadline);
   co_return !(found.has_value() ? *found : unloadable_).empty();
 }

@@ -56,8 +56,10 @@ Async<void> PgController::Impl::reload_libraries(Duration timeout) {
   const auto& seen = observer.last();
   if (!seen || seen->recovers_backup || seen->replay_paused) co_return Result<void>{};
   const bool needed = co_await libraries.needs_restart_to_lead(answer_due());
+  if (needed) co_await fitness.check(answer_due(2s));
   if (co_await is_cancelled()) co_return Error(errc::cancelled);
-  if (!needed) co_return Result<void>{};
+  // A restart brings no missing library back, and the server may not start without it.
+  if (!needed || !fitness.lacks().empty()) co_return Result<void>{};
   co_return co_await restart_to_promote("this standby can't load a library of its updated packages",
                                         clock.now() + timeout);
 }
