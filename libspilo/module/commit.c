@@ -9,6 +9,7 @@
 #include "miscadmin.h"
 #include "replication/syncrep.h"
 #include "replication/walsender.h"
+#include "storage/proc.h"
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
 
@@ -30,7 +31,9 @@ static void on_signal(int number, siginfo_t* info, void* context) {
     cancelled = true;
     return;
   }
-  if (committing && number == SIGTERM && outlasts && info->si_pid != PostmasterPid) {
+  // A transaction that still waits for the lock of the notifications has not committed.
+  if (committing && number == SIGTERM && outlasts && MyProc->waitLock == NULL &&
+      info->si_pid != PostmasterPid) {
     const int error = errno;
     if (MyProcPort != NULL) shutdown(MyProcPort->sock, SHUT_RDWR);
     errno = error;

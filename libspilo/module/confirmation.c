@@ -18,6 +18,7 @@
 #include "port/atomics.h"
 #include "postmaster/interrupt.h"
 #include "replication/syncrep.h"
+#include "replication/walreceiver.h"
 #include "replication/walsender_private.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
@@ -33,6 +34,7 @@ static struct Unconfirmed {
   volatile XLogRecPtr end;  // of the visible commits that no standby may have
   pg_atomic_uint32 ending;  // such commits whose end is not known yet
   volatile bool is_noted;   // false: the server has only started, and no commit was interrupted
+  TimeLineID timeline;      // of the server's own WAL at the start
 }* unconfirmed;
 
 XLogRecPtr end_of_flushed_wal(void) {
@@ -106,14 +108,33 @@ bool commits_are_confirmed(void) {
   return !commits_are_ending() && unconfirmed->end <= end_of_confirmed_wal();
 }
 
+static void remove_note(void) {
+  unconfirmed->is_noted = false;
+  unlink(NOTE);
+}
+
+// A former primary may run as a standby. Another server has its commits once that server has sent it
+// the same WAL, or a later timeline.
+static bool has_commits_beyond_upstream(void) {
+  TimeLineID timeline;
+  if (!unconfirmed->is_noted) return false;
+  const XLogRecPtr replayed = GetXLogReplayRecPtr(&timeline);
+  // Before the first byte arrives, this position is the beginning of a segment.
+  const XLogRecPtr received = GetWalRcvFlushRecPtr(NULL, NULL);
+  if (timeline > unconfirmed->timeline ||
+      (received % wal_segment_size != 0 && received >= replayed))
+    remove_note();
+  return unconfirmed->is_noted;
+}
+
 bool has_unconfirmed_commits(void) {
+  if (RecoveryInProgress()) return has_commits_beyond_upstream();
   if (!commits_are_ending() && !unconfirmed->is_noted) return false;
-  if (!commits_are_confirmed()) return true;
+  // A primary that commits alone needs no confirmation of its earlier commits either.
+  const bool is_alone = !commits_need_standbys();
+  if (!is_alone && !commits_are_confirmed()) return true;
   LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
-  if (unconfirmed->end <= end_of_confirmed_wal()) {
-    unconfirmed->is_noted = false;
-    unlink(NOTE);
-  }
+  if (is_alone || unconfirmed->end <= end_of_confirmed_wal()) remove_note();
   LWLockRelease(AddinShmemInitLock);
   return false;
 }
@@ -134,5 +155,6 @@ void attach_confirmation(void) {
   if (control->state == DB_IN_PRODUCTION || control->state == DB_SHUTDOWNING ||
       access(NOTE, F_OK) == 0)
     write_note();
+  unconfirmed->timeline = Max(control->checkPointCopy.ThisTimeLineID, control->minRecoveryPointTLI);
   pfree(control);
 }

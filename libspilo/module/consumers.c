@@ -46,6 +46,10 @@ static bool is_consumer(void) {
          strcmp(GetConfigOption("spilo.internal", false, false), "on") != 0;
 }
 
+bool is_synchronous_mode(void) {
+  return hold_consumers;
+}
+
 static bool needs_standbys(void) {
   return hold_consumers && SyncRepStandbyNames[0] != '\0';
 }
@@ -67,10 +71,14 @@ static bool server_stops(void) {
 static void send_keepalive(bool wants_reply) {
   const XLogRecPtr sent = MyWalSnd->sentPtr;
   const XLogRecPtr confirmed = needs_standbys() ? end_of_confirmed_wal() : sent;
+  // The end of a page can lie inside a record, which the next primary discards.
+  const XLogRecPtr safe = sent <= confirmed              ? sent
+                          : confirmed % XLOG_BLCKSZ != 0 ? confirmed
+                                                         : MyReplicationSlot->data.confirmed_flush;
   StringInfoData message;
   initStringInfo(&message);
   pq_sendbyte(&message, 'k');
-  pq_sendint64(&message, Min(sent, confirmed));
+  pq_sendint64(&message, safe);
   pq_sendint64(&message, GetCurrentTimestamp());
   pq_sendbyte(&message, wants_reply);
   previous_methods->putmessage_noblock('d', message.data, message.len);

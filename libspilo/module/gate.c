@@ -18,9 +18,10 @@
 
 // How long an answer waits for the confirmation of commits that a crash or a stop has made visible.
 #define LONGEST_DOUBT (10 * INT64CONST(1000000000))
-#define DOUBT "this primary may have commits that no standby has confirmed"
-#define DOUBT_HINT                                                                          \
-  "Start a standby. To read or dump this copy anyway, connect to the node with the option " \
+#define DOUBT "this server may have commits that no standby has confirmed"
+#define DOUBT_HINT                                                                           \
+  "Start the other members. To read or dump this copy anyway, connect to the node with the " \
+  "option "                                                                                  \
   "\"-c spilo.internal=on\", as in PGOPTIONS."
 
 static bool internal;   // a session of libspilo itself
@@ -28,9 +29,13 @@ static bool writes;     // the transaction has begun a statement that can write
 static bool runs;       // a statement has begun, and has no CommandComplete yet
 static bool discarded;  // an answer was dropped, so no later one may follow
 
+static bool serves_client(void) {
+  return MyBackendType == B_BACKEND && !internal && whereToSendOutput == DestRemote &&
+         IsNormalProcessingMode();
+}
+
 static bool is_gated(void) {
-  return MyBackendType == B_BACKEND && !internal && SyncRepStandbyNames[0] != '\0' &&
-         whereToSendOutput == DestRemote && IsNormalProcessingMode() && !RecoveryInProgress();
+  return SyncRepStandbyNames[0] != '\0' && serves_client() && !RecoveryInProgress();
 }
 
 static void pause_after(int64 waited) {
@@ -65,7 +70,11 @@ bool secure_like_commit(XLogRecPtr end, Interrupts interrupts, int64 limit) {
 
 // The CommandComplete that follows a commit shows nothing new, so it needs only the lease.
 static bool is_in_doubt(Interrupts interrupts) {
-  return interrupts != IGNORE_CANCEL && has_unconfirmed_commits() && commits_need_standbys();
+  return interrupts != IGNORE_CANCEL && has_unconfirmed_commits();
+}
+
+static void refuse_in_doubt(void) {
+  ereport(ERROR, errcode(ERRCODE_CANNOT_CONNECT_NOW), errmsg(DOUBT), errhint(DOUBT_HINT));
 }
 
 static bool is_free(Interrupts interrupts) {
@@ -88,7 +97,7 @@ static bool await_lease(Interrupts interrupts) {
     if (!goes_on_waiting(interrupts)) return false;
     if (now - began >= LONGEST_DOUBT && is_in_doubt(interrupts)) {
       if (interrupts != THROW) return false;
-      ereport(ERROR, errcode(ERRCODE_CANNOT_CONNECT_NOW), errmsg(DOUBT), errhint(DOUBT_HINT));
+      refuse_in_doubt();
     }
     pause_after(now - began);
   }
@@ -172,12 +181,28 @@ bool gate_admits(char type, const char* body, size_t length) {
   return false;
 }
 
+// A former primary that runs as a standby has no lease, but it can have the same commits.
+static void await_upstream(void) {
+  if (!is_synchronous_mode() || !serves_client()) return;
+  for (int64 began = 0; RecoveryInProgress() && has_unconfirmed_commits();) {
+    CHECK_FOR_INTERRUPTS();
+    const int64 now = lease_clock();
+    if (began == 0) began = now;
+    if (now - began >= LONGEST_DOUBT) refuse_in_doubt();
+    pause_after(now - began);
+  }
+}
+
 // A statement waits before it begins, too. It then changes nothing on a replaced primary, and
 // statement_timeout can end the wait.
 static void begin_statement(bool can_write) {
   runs = true;
   writes = writes || can_write;
-  if (is_gated() && InterruptHoldoffCount == 0) await_lease(THROW);
+  if (InterruptHoldoffCount > 0) return;
+  // The agent's regular questions remove a note whose commits are confirmed by now.
+  if (internal) has_unconfirmed_commits();
+  await_upstream();
+  if (is_gated()) await_lease(THROW);
 }
 
 // A simple query commits before its CommandComplete. This is the last moment for a cancel request,
@@ -195,7 +220,7 @@ void gate_before_utility(Node* statement) {
   // Count two-phase commands as writes, so that their errors also wait for the standbys.
   if (IsA(statement, TransactionStmt))
     writes = writes || ((const TransactionStmt*)statement)->gid != NULL;
-  else if (is_gated())
+  else if (is_gated() || (serves_client() && RecoveryInProgress()))
     begin_statement(GetCommandLogLevel(statement) <= LOGSTMT_MOD);
 }
 

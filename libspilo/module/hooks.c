@@ -60,7 +60,7 @@ static void on_startup(void) {
 
 // The gate comes first: the session must not report or count a message that the gate discards.
 static int on_message(char type, const char* body, size_t length) {
-  if (!gate_admits(type, body, length) || !sequences_admit(type)) return 0;
+  if (!gate_admits(type, body, length) || !sequences_admit(type, body, length)) return 0;
   if (session_reports != 0 && !session_admits(type, body, length)) return 0;
   return send_message(type, body, length);
 }
@@ -134,7 +134,6 @@ static void on_start(QueryDesc* query, int flags) {
 
 static void on_finish(QueryDesc* query) {
   (previous.finish ? previous.finish : standard_ExecutorFinish)(query);
-  sequences_after_query(query);
   if (session_reports != 0) session_after_query(query);
 }
 

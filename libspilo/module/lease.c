@@ -153,8 +153,6 @@ static const char* show_gate(void) {
 
 static const char* show_wait(void) {
   static char text[24];
-  // The agent's regular question also removes a note whose commits are confirmed by now.
-  if (lease != NULL && !RecoveryInProgress()) has_unconfirmed_commits();
   const Probe oldest = lease != NULL ? collect_probes() : (Probe){0};
   const int64 waited = oldest.end == InvalidXLogRecPtr ? 0 : lease_clock() - oldest.time;
   snprintf(text, sizeof text, INT64_FORMAT, waited / 1000000);

@@ -134,9 +134,8 @@ extern void gate_on_transaction(XactEvent event);
 
 // ---- sequences.c
 extern void sequences_on_function(Oid function);
-extern void sequences_after_query(const QueryDesc* query);
 extern void sequences_on_transaction(XactEvent event);
-extern bool sequences_admit(char type);
+extern bool sequences_admit(char type, const char* body, size_t length);
 
 // ---- rivals.c
 extern void rivals_init(void);
@@ -174,6 +173,8 @@ extern bool read_members(List** names);
 
 // ---- consumers.c
 extern void consumers_init(void);
+// The agent says so also on a standby, which has no synchronous_standby_names.
+extern bool is_synchronous_mode(void);
 // Each function waits until the consumer may get what follows.
 extern void await_stream_message(char type, const char* body, size_t length);
 extern void await_slot_snapshot(char type);

@@ -89,7 +89,9 @@ static Datum terminate_session(PG_FUNCTION_ARGS) {
 void process_ids_on_function(Oid function) {
   lists_processes |= function == F_PG_STAT_GET_ACTIVITY || function == F_PG_LOCK_STATUS ||
                      function == F_PG_BLOCKING_PIDS || function == F_PG_BACKEND_PID ||
-                     function == F_PG_STAT_GET_BACKEND_PID;
+                     function == F_PG_STAT_GET_BACKEND_PID ||
+                     function == F_PG_GET_REPLICATION_SLOTS ||
+                     function == F_PG_STAT_GET_PROGRESS_INFO;
 }
 
 void process_ids_on_transaction(XactEvent event) {

@@ -53,13 +53,19 @@ static bool restore_origin(StringInfo in, bool was_idle) {
   return is_same_run;
 }
 
-static void refuse_if_overtaken(bool listens) {
-  if (has_lock_had_rival() || (listens && has_database_had_notification()))
-    ereport(
-        ERROR,
-        errcode(ERRCODE_OBJECT_IN_USE),
-        errmsg(
-            "another client has notified, or has asked for an advisory lock of the moved session"));
+static void refuse_overtaken(void) {
+  ereport(
+      ERROR,
+      errcode(ERRCODE_OBJECT_IN_USE),
+      errmsg(
+          "another client has notified, or has asked for an advisory lock of the moved session"));
+}
+
+// The check takes a lock of the whole server, so a client must not be able to delay its commit then.
+void finish_restore(void) {
+  if (!this_transaction.restores_listener) return;
+  this_transaction.restores_listener = false;
+  if (has_database_had_notification()) refuse_overtaken();
 }
 
 // Any client can send such a message. So a restore trusts no byte, and has only the rights of the
@@ -100,7 +106,8 @@ static bool restore(StringInfo in) {
       elog(ERROR, "the session's state has a part of the unknown kind %d", part);
     }
   }
-  if (has_state && !is_same_run) refuse_if_overtaken(listens);
+  if (has_state && !is_same_run && has_lock_had_rival()) refuse_overtaken();
+  this_transaction.restores_listener = listens && !is_same_run;
   return true;
 }
 

@@ -8,12 +8,12 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 #include "storage/bufmgr.h"
+#include "tcop/pquery.h"
 #include "utils/rel.h"
 
 #define OID_OF_NEXTVAL 1574
 
-static bool calls_nextval;
-static XLogRecPtr shown_until;  // this WAL covers the values that the transaction has selected
+static bool calls_nextval, selects_nextval;  // in this transaction
 static XLogRecPtr rolled_back_until;
 
 static bool serves_client(void) {
@@ -36,11 +36,14 @@ static XLogRecPtr last_record_of(Oid oid) {
 static void secure_before_commit(void) {
   XLogRecPtr end = InvalidXLogRecPtr;
   ListCell* cell;
-  if (commit_will_wait() || !serves_client()) return;
-  foreach (cell, locked_sequences()) {
+  // A read of pg_sequences takes the same locks. An identity column calls no function.
+  if (!(calls_nextval || has_begun_write()) || commit_will_wait() || !serves_client()) return;
+  List* sequences = locked_sequences();
+  foreach (cell, sequences) {
     const XLogRecPtr last = last_record_of(lfirst_oid(cell));
     end = Max(end, last);
   }
+  list_free(sequences);
   if (end <= end_of_confirmed_wal()) return;
 
   // postgres_fdw has committed a write already, so a cancel request must not become its error.
@@ -50,28 +53,29 @@ static void secure_before_commit(void) {
   if (!is_secured) CHECK_FOR_INTERRUPTS();
 }
 
+// An application can keep a selected value after a rollback, as Hibernate keeps its range of keys.
+// The key of a row that was rolled back is of no use.
 void sequences_on_function(Oid function) {
-  calls_nextval |= function == OID_OF_NEXTVAL;
-}
-
-// An application can keep such a value after a rollback, as Hibernate keeps its range of keys. An
-// aborted transaction can't look at its sequences, so the end of the WAL stands for their records.
-void sequences_after_query(const QueryDesc* query) {
-  if (calls_nextval && query->operation == CMD_SELECT && serves_client())
-    shown_until = GetXLogInsertRecPtr();
+  if (function != OID_OF_NEXTVAL) return;
+  const CommandTag command = ActivePortal != NULL ? ActivePortal->commandTag : CMDTAG_SELECT;
+  calls_nextval = true;
+  selects_nextval |=
+      command == CMDTAG_SELECT || command == CMDTAG_EXECUTE || command == CMDTAG_CALL;
 }
 
 void sequences_on_transaction(XactEvent event) {
   if (event == XACT_EVENT_PRE_COMMIT) secure_before_commit();
-  if (event == XACT_EVENT_ABORT) rolled_back_until = Max(rolled_back_until, shown_until);
-  if (ends_transaction(event)) {
-    calls_nextval = false;
-    shown_until = InvalidXLogRecPtr;
-  }
+  // An aborted transaction can't look at its sequences, so the end of the WAL stands for their records.
+  if (event == XACT_EVENT_ABORT && selects_nextval && serves_client())
+    rolled_back_until = GetXLogInsertRecPtr();
+  if (ends_transaction(event)) calls_nextval = selects_nextval = false;
 }
 
 // The wait of a rollback comes when its locks are free, and before its answer leaves.
-bool sequences_admit(char type) {
+bool sequences_admit(char type, const char* body, size_t length) {
+  // A cancelled statement must not wait again.
+  if (type == 'E' && !IsTransactionBlock() && strcmp(field_of(body, length, 'C'), "57014") == 0)
+    selects_nextval = false;
   if (rolled_back_until == InvalidXLogRecPtr || type != 'Z' || IsAbortedTransactionBlockState())
     return true;
   const bool is_safe =

@@ -112,8 +112,10 @@ static void note_commit(XLogRecPtr end) {
 
 void session_on_transaction(XactEvent event) {
   static bool has_written;
+  if (this_request.has_own_transaction) return;
   if (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) {
     refuse_if_lost();
+    finish_restore();
     examine_locked_tables();
     note_sequence_values();
     has_written = commit_will_wait();

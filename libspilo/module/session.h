@@ -81,6 +81,7 @@ typedef struct {
 typedef struct {
   bool is_dirty;  // the session's state may have changed
   bool has_set, has_new_defaults, has_new_values, has_changed_catalogs, listens_anew;
+  bool restores_listener;  // from another run
   bool has_unreported_commit;
   bool sends_committing;  // a report has had PART_COMMITTING
 } SessionTransaction;
@@ -88,7 +89,8 @@ typedef struct {
 // This state lasts until the next ReadyForQuery.
 typedef struct {
   bool has_prepared_in_sql;
-  bool has_new_snapshot;  // in a read session, since the last report
+  bool has_own_transaction;  // the report has opened one
+  bool has_new_snapshot;     // in a read session, since the last report
   char restore_outcome;
   StringInfo verdict;
 } SessionRequest;
@@ -203,6 +205,8 @@ extern void describe_verdict(StringInfo question, StringInfo out);
 
 // restore.c
 extern void restore_if_asked(void);
+// Call this before each commit.
+extern void finish_restore(void);
 
 // last_word.c
 extern void prepare_last_word(void);

@@ -51,7 +51,9 @@ void forget_sequence_values(void) {
 static int ask(Oid sequence, int64* value) {
   const MemoryContext context = CurrentMemoryContext;
   const ResourceOwner parent = CurrentResourceOwner, owner = ResourceOwnerCreate(parent, "spilo");
+  const bool exits_on_error = ExitOnAnyError;
   volatile int code = 0;
+  ExitOnAnyError = false;
   CurrentResourceOwner = owner;
   PG_TRY();
   {
@@ -61,6 +63,7 @@ static int ask(Oid sequence, int64* value) {
   PG_CATCH();
   {
     code = geterrcode();
+    ExitOnAnyError = exits_on_error;
     if (code != ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE && code != ERRCODE_INSUFFICIENT_PRIVILEGE)
       PG_RE_THROW();
     MemoryContextSwitchTo(context);
@@ -68,6 +71,7 @@ static int ask(Oid sequence, int64* value) {
     ResourceOwnerRelease(owner, RESOURCE_RELEASE_BEFORE_LOCKS, false, false);
   }
   PG_END_TRY();
+  ExitOnAnyError = exits_on_error;
   CurrentResourceOwner = parent;
   ResourceOwnerDelete(owner);
   return code;
@@ -85,15 +89,16 @@ void note_sequence_values(void) {
   ListCell* cell;
   // A dropped sequence is not in the list, but it may have given the last value.
   if (this_transaction.has_changed_catalogs) forget_sequence_values();
+  bool may_read = true;
   foreach (cell, sequences) {
     // An identity column needs no privilege, and this check costs less than an error.
-    if (pg_class_aclcheck(lfirst_oid(cell), GetUserId(), ACL_SELECT | ACL_USAGE) != ACLCHECK_OK) {
-      forget_sequence_values();
-      return;
-    }
-    look_at(lfirst_oid(cell));
+    may_read &=
+        pg_class_aclcheck(lfirst_oid(cell), GetUserId(), ACL_SELECT | ACL_USAGE) == ACLCHECK_OK;
+    if (may_read) look_at(lfirst_oid(cell));
   }
-  if (sequences != NIL) look_at(LASTVAL);
+  if (!may_read) forget_sequence_values();
+  if (may_read && sequences != NIL) look_at(LASTVAL);
+  list_free(sequences);
 }
 
 // An aborted transaction can't tell which of its relations are sequences.

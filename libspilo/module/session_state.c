@@ -32,5 +32,7 @@ void pin_session(const char* reason, const char* detail) {
 }
 
 void need_catalogs(void) {
-  if (!IsTransactionState()) StartTransactionCommand();
+  if (IsTransactionState()) return;
+  this_request.has_own_transaction = true;
+  StartTransactionCommand();
 }

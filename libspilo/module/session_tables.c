@@ -27,6 +27,7 @@ static bool was_created_here(Oid oid) {
   static List* created;
   if (list_member_oid(created, oid)) return true;
   Relation relation = RelationIdGetRelation(oid);
+  if (relation == NULL) return true;  // it was just dropped, and the command will say so
   const bool is_new = relation->rd_createSubid != InvalidSubTransactionId;
   RelationClose(relation);
   if (!is_new) return false;

@@ -334,12 +334,14 @@ def test_sequence_value_waits_for_its_record() -> None:
             f"BEGIN; SAVEPOINT a; {take}; ROLLBACK TO a; COMMIT": "CCTDCCC",
             f"BEGIN; {take}; ROLLBACK": "CTDCC",
             f"{take}; SELECT 1 / 0": "TDCE22012",
+            f"BEGIN; DECLARE c CURSOR FOR {take}; FETCH c; ROLLBACK": "CCTDCC",
         }
         requests = [Request(sql).waits_for("Extension") for sql in cases]
         cancelled = Request(take).waits_for("Extension")
         cancelled.cancel()
         expect(cancelled, "TDE57014")
         expect(Request("SELECT nextval('s2')"), "TDC")
+        expect(Request("SELECT max(last_value) FROM pg_sequences"), "TDC")
         expect(Request(take, options="-c synchronous_commit=local"), "TDC")
     for request, answer in zip([first, *requests], ["TDC", *cases.values()]):
         expect(request, answer)
@@ -438,6 +440,16 @@ def test_reads_fail_only_after_interrupted_commits() -> None:
     expect(first, " closed none")
     restart()  # the shutdown ends the wait
     restart()
+    primary.own.ask("ALTER SYSTEM SET spilo.hold_consumers = on")  # as in a synchronous mode
+    (primary.data / "standby.signal").touch()
+    restart()
+    on_standby = Request("SELECT FROM t WHERE n = 6").waits_for("Extension")
+    on_standby.cancel()
+    expect(on_standby, "E57014")
+    primary.stop("fast")
+    (primary.data / "standby.signal").unlink()
+    primary.start()
+    set_gate("open")
     reader, error = Request("SELECT FROM t WHERE n = 6"), Request("TABLE unknown")
     for request in reader, error:
         kind, body = request.client.receive()

@@ -60,6 +60,10 @@ def test_first_use_of_unlogged_table_closes_moved_session() -> None:
         expect(outcome(lambda: session.ask(sql))[:5], "57P01", sql)
     session = restored(parts)
     expect(session.ask("SELECT count(*) FROM t"), "1")
+    begin("CREATE UNLOGGED TABLE dropped ()")
+    session.ask("BEGIN; SELECT 'dropped'::regclass")
+    begin("DROP TABLE dropped")
+    expect([session.ask(it) for it in ("COPY dropped TO STDOUT", "END")], ["42P01", ""])
     expect(session.ask("CREATE UNLOGGED TABLE own (n int PRIMARY KEY, more text)"), "")
     expect(session.ask("INSERT INTO own VALUES (1) RETURNING n"), "1")
 
@@ -69,6 +73,11 @@ def test_last_value_returns_only_to_idle_session() -> None:
     parts = prepared(["INSERT INTO orders DEFAULT VALUES"] * 2).parts
     restart()
     expect(restored(parts).ask("SELECT lastval(), currval('orders_id_seq')"), "2|2")
+    steps = (
+        "CREATE TEMP TABLE own () ON COMMIT DROP; INSERT INTO orders DEFAULT VALUES",
+        "DISCARD ALL",
+    )
+    expect(restored(prepared([*steps]).parts).ask("SELECT lastval()"), "55000")
     expect(restored(parts, was_idle=False).ask("SELECT lastval()"), "55000")
 
 

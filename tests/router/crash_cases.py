@@ -108,9 +108,16 @@ def idle_sessions() -> list[Case]:
             {"ROLLBACK,T,repeatable read,SHOW,T,on,SHOW,COMMIT,I": ""},
             ["BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"],
         ),
-        Case(At.LATER, ["SELECT lastval() > 0"], {"T,t,SELECT 1,I": ""}, ["SELECT nextval('made.tickets')"]),
+        Case(
+            At.LATER,
+            ["SELECT lastval() > 0"],
+            {"T,t,SELECT 1,I": ""},
+            ["SELECT nextval('made.tickets')"],
+        ),
         Case(At.LATER, ["COMMIT"], {"closed 08007": ""}, [*OPEN, "SELECT run_program()"]),
-        Case(At.OUTAGE, ["COMMIT"], {f"{PARTLY}|closed 08007": ""}, [*OPEN, "SELECT run_program()"]),
+        Case(
+            At.OUTAGE, ["COMMIT"], {f"{PARTLY}|closed 08007": ""}, [*OPEN, "SELECT run_program()"]
+        ),
         closed("LISTEN news"),
         closed("SELECT pg_advisory_lock(1)"),
         closed("CREATE TEMP TABLE t ()"),
