@@ -77,6 +77,12 @@ function(spilo_long)
   set_property(TEST ${ARGN} APPEND PROPERTY LABELS long)
 endfunction()
 
+# spilo_soak(TEST…): `run.sh --long` leaves these tests out, because it has a budget: see support/budget.py. Use it for further rounds of a test, and
+# for benchmarks. Each kind of fault, each store, and the module of each PostgreSQL version keep a test without this label.
+function(spilo_soak)
+  set_property(TEST ${ARGN} APPEND PROPERTY LABELS long soak)
+endfunction()
+
 # Tests that need no server have the label `sanitized`, and also run under AddressSanitizer and UBSan. Tests that run a supervisor have the label
 # `threaded`, and also run under ThreadSanitizer. The targets sanitized_tests and threaded_tests build only the programs of these tests.
 add_custom_target(sanitized_tests)

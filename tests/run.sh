@@ -2,7 +2,7 @@
 # Installs what the tests need, builds and runs them. Needs Debian 12 or 13, GCC 16, CMake 4.4, and root or a user with sudo.
 #   (no option)   unit, table and simulator tests; conformance and a real failover on SQLite, etcd, Consul and ZooKeeper; the CLI; embedding
 #   --full        every kind of test, as in CI; also installs clang, a browser, container engines and Kubernetes
-#   --long        --full, its repetitions on further stores and versions, and long random runs; run it again to continue after an interruption
+#   --long        --full, and further stores, versions, faults and seeds; run it again to continue after an interruption
 #   --continue    leaves out the tests that passed in the last unfinished run of this level, even if the sources have changed
 #   --quick       leaves out the sanitizer builds and clang-tidy of --full and --long
 #   --only REGEX  runs only the tests whose names match, of any level, in the default build
@@ -71,6 +71,11 @@ configure() { # configure PRESET
 }
 build() { with_progress cmake --build --preset "$1" -j "$jobs" --target "$2"; } # build PRESET TARGET
 
+# The durations of the builds count only if everything is compiled.
+from_scratch=1
+[[ ! -e build/.ninja_log && ! -e build-asan && ! -e build-tsan ]] || from_scratch=0
+[ -n "${CCACHE_DISABLE:-}" ] || ! command -v ccache >/dev/null || from_scratch=0
+
 configure default
 case "$level" in
   basic) selected=(-L '^basic$' -LE '^long$') ;;
@@ -98,7 +103,9 @@ if [ "$(count_tests build "${selected[@]}" -L '^basic$')" != "$count" ]; then
 fi
 
 stage "build: what users run (g++, optimised)"
+began=$SECONDS
 build default "$target"
+build_seconds=$((SECONDS - began))
 
 # Keep databases and stores in memory if there is enough of it. On a disk that the compilers use, a write could wait for seconds, and tests
 # would fail for this reason alone.
@@ -123,6 +130,7 @@ why_failed() {
 # A failed stage does not stop the later ones, so that one run shows all failures.
 failed=0
 journal_open "$journal" "$continues"
+[[ $from_scratch = 0 || $target != all ]] || journal_stage build $build_seconds
 : >build/ctest.log
 run_tests() { journal_run "$@" | tee -a build/ctest.log || failed=1; } # run_tests BUILD_DIR ARGUMENT…
 
@@ -143,6 +151,7 @@ run_tests build -j $((jobs + 2)) "${selected[@]}"
 
 if [ "$quick" = 0 ]; then
   stage "build: clang with AddressSanitizer and UBSan, and with ThreadSanitizer; clang-tidy"
+  began=$SECONDS
   renice -n 0 -g "$sanitizers" >/dev/null 2>&1 || true  # only root may raise the priority; otherwise the build continues slowly
   wait "$sanitizers" || {
     cat build/sanitizers.log
@@ -151,16 +160,22 @@ if [ "$quick" = 0 ]; then
   sanitizers=""
   # The sanitizers run all tests that need no server.
   stage "tests: AddressSanitizer and UBSan"
-  run_tests build-asan -j $((jobs + 2)) -L sanitized -LE '^long$'
+  left_out=long
+  [ "$level" = full ] || left_out=soak
+  run_tests build-asan -j $((jobs + 2)) -L sanitized -LE "^$left_out\$"
   # The supervisor has no locks. ThreadSanitizer checks that no other thread uses it.
   stage "tests: ThreadSanitizer, the supervisor and its simulator"
   run_tests build-tsan -j "$jobs" -L threaded
+  [[ $from_scratch = 0 || $level != long ]] || journal_stage sanitizers $((SECONDS - began))
 fi
 if [ "$level" = long ]; then
-  stage "tests: further stores and versions, long random runs"
-  run_tests build -j $((jobs + 2)) -L '^long$'
-  [ "$quick" = 1 ] || run_tests build-asan -j $((jobs + 2)) -L sanitized -L '^long$'
+  stage "tests: further stores, versions, faults and seeds"
+  run_tests build -j $((jobs + 2)) -L '^long$' -LE '^soak$'
 fi
+
+# The test `budget` reads tests/durations.tsv, and the budget is for two cores.
+journal_durations build/durations.tsv
+[[ $level != long || $(nproc) != 2 ]] || journal_durations tests/durations.tsv
 
 strict=()
 [[ $level != full && $level != long ]] || strict=(--strict)

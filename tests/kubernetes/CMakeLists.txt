@@ -23,17 +23,18 @@ foreach(kind configmaps endpoints)
   with_kubernetes(patroni_${kind} 200 "${${kind}}" ${CMAKE_CURRENT_SOURCE_DIR}/../newer/with_newer.sh ${scenario} patroni_and_back mixed_failovers)
   spilo_long(kubernetes_patronictl_${kind} kubernetes_patroni_${kind})
 endforeach()
+spilo_soak(kubernetes_patronictl_endpoints kubernetes_patroni_configmaps)
 # These times are Patroni's defaults.
 with_kubernetes(idle_load 450 "TTL=30;LOOP_WAIT=10;RETRY_TIMEOUT=10" ${CMAKE_CURRENT_SOURCE_DIR}/../newer/with_newer.sh ${scenario} idle_load)
 set_tests_properties(kubernetes_idle_load PROPERTIES TIMEOUT 1500)
-spilo_long(kubernetes_idle_load)
+spilo_soak(kubernetes_idle_load)
 
 with_kubernetes(client 20 "" $<TARGET_FILE:client_stores> --no-skip --test-case=*Kubernetes)
 with_kubernetes(client_cluster 60 "" ${CMAKE_CURRENT_SOURCE_DIR}/../cli/client_cluster.sh $<TARGET_FILE_DIR:spilod> kubernetes)
 spilo_long(kubernetes_client_cluster)
 
 with_kubernetes(check_store 100 "" ${scenario} check_store)
-spilo_long(kubernetes_check_store)
+spilo_soak(kubernetes_check_store)
 
 with_kubernetes(lock 80 "" ${CMAKE_CURRENT_SOURCE_DIR}/../cli/lock_test.sh $<TARGET_FILE_DIR:spiloctl> kubernetes turns killed frozen)
 spilo_long(kubernetes_lock)

@@ -12,36 +12,44 @@ endfunction()
 spilo_router_story(story access certificates reads switchover=2 holds=5 router_fails leader_killed leader_frozen shutdown
   settings full_server slow_logins=2)
 spilo_router_story(newest newest settings switchover shutdown no_refusals)
-spilo_router_story(planned switchover=50 holds=40 restart=2 rolling_restart sigterm=2 long_transaction hold_expires sessions
+spilo_router_story(planned switchover=5 holds=5 restart=2 rolling_restart sigterm=2 long_transaction hold_expires sessions
   revoke shutdown_in_hold last_transactions store_url)
+spilo_router_story(planned_repeated switchover=50 holds=40)
 spilo_router_story(faults leader_killed=3 leader_cut leader_frozen agent_killed agent_frozen pgbouncer_killed sessions_frozen
   replicas_lose_store store_away=60 without_store systemd)
-spilo_router_story(newest_long newest access certificates reads switchover=10 holds=40 sessions slow_logins=2 router_fails
+spilo_router_story(newest_long newest access certificates reads switchover=2 holds=5 sessions slow_logins=2 router_fails
   last_transactions shutdown_in_hold drivers=2 migration)
+spilo_router_story(newest_repeated newest switchover=10 holds=40)
 spilo_router_story(sessions three_drivers=2 session_state session_survey spares cancelled_begins
   open_requests lost_scripts random_sessions=4 lagging_reads new_roles update without_pooling)
-spilo_router_story(sessions_long session_drivers=20 session_state=2 session_boundaries session_cancels
-  session_warnings session_locks=5 missed_primary session_reads random_sessions=25 session_crash
+spilo_router_story(sessions_long session_drivers=3 session_state=2 session_boundaries session_cancels
+  session_warnings session_locks=5 missed_primary session_reads session_crash
   session_logins without_module hung_proxy vanished_client)
+spilo_router_story(sessions_repeated session_drivers=20 random_sessions=25)
 spilo_router_story(crashes strict_mode lost_machine restart_in_place sleeping_sessions lost_replica
   broken_connection)
 spilo_router_story(crashes_long strict_mode killed_node crashed_worker missing_wal forced_failover
   asynchronous_failover)
-spilo_router_story(random_crashes strict_mode seed=1 random_crashes=200)
+spilo_router_story(random_crashes strict_mode seed=1 random_crashes=30)
+spilo_router_story(random_crashes_repeated strict_mode random_crashes=200)
 # A short ttl makes a crash cheap, but needs a machine that other tests leave alone.
-set_tests_properties(router_random_crashes PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600 RUN_SERIAL TRUE)
+set_tests_properties(router_random_crashes router_random_crashes_repeated PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600 RUN_SERIAL TRUE COST 300)
 spilo_router_story(holds stalled_work slow_restores stale_logins full_router)
 spilo_router_story(failback zones zone_reads failback failback_crashes=2)
 set_tests_properties(router_failback PROPERTIES ENVIRONMENT TTL=6)  # a failback waits at least a ttl
 spilo_router_story(failback_long zones failback_minutes=10)
+# These two only check that the measurements work. ../bench/router_targets.sh compares them with their targets.
 spilo_router_story(session_costs session_costs=2)
-set_tests_properties(router_session_costs PROPERTIES RUN_SERIAL TRUE)  # it measures throughput
+spilo_router_story(throughput throughput=5)
+set_tests_properties(router_session_costs router_throughput PROPERTIES RUN_SERIAL TRUE)
 spilo_router_story(upgrade upgrade session_state)
 spilo_router_story(upgrade_kept upgrade_kept)
-spilo_router_story(recipes drivers=5 migration recipes throughput=5)
+spilo_router_story(recipes drivers=5 migration recipes)
 
 add_test(NAME router_demo COMMAND ${CMAKE_SOURCE_DIR}/examples/router/demo.sh --build ${CMAKE_BINARY_DIR})
-set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900)
-spilo_long(router_upgrade_kept router_sessions_long router_session_costs router_failback_long
+set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900 COST 60)
+spilo_long(router_upgrade_kept router_sessions_long
   router_newest_long router_planned router_faults router_upgrade router_recipes router_demo
   router_crashes_long router_random_crashes)
+spilo_soak(router_planned_repeated router_newest_repeated router_sessions_repeated router_random_crashes_repeated router_failback_long
+  router_session_costs router_throughput)

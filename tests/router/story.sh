@@ -5,7 +5,7 @@
 # Router 1 has PgBouncer 1.24 until the step `newest`, and reads a node's file. Without 1.24 it has the same PgBouncer as router 2. The
 # steps that need 1.24 are then left out, and the story counts as skipped after its other steps have passed.
 # Router 2 has the PgBouncer of this release, 1.18 in Debian 12, and reads only variables.
-# After the step `strict`, the targets for waits, throughput and memory count, too. They need a quiet machine and an optimised build.
+# After the step `strict`, the targets for waits, throughput and memory count, too. Only the benchmark ../bench/router_targets.sh uses it.
 set -uo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 BIN=$(realpath "$1") STORE=$2 NETWORK=1 TTL=${TTL:-12} RETRY_TIMEOUT=$((TTL < 6 ? 1 : 4)) WAL_SEGMENT_MB=1 PATH=$PATH:/usr/sbin

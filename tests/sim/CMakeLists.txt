@@ -29,32 +29,37 @@ find_package(CLI11 REQUIRED)
 add_executable(spilo-sim spilo_sim_main.cpp)
 target_link_libraries(spilo-sim PRIVATE spilo_schedules CLI11::CLI11 spilo_warnings spilo_sanitizers)
 
-# spilo_seeds(NAME FIRST ALL [OPTION…]): simulates the seeds 1 to FIRST in every run, and the others up to ALL in the test NAME_long.
-function(spilo_seeds name first all)
+# spilo_seeds(NAME FIRST LONG SOAK [OPTION…]): simulates the seeds 1 to FIRST in every run, and the others up to LONG in the test NAME_long.
+# NAME_soak simulates SOAK further seeds.
+function(spilo_seeds name first long soak)
   math(EXPR next "${first} + 1")
-  math(EXPR others "${all} - ${first}")
+  math(EXPR others "${long} - ${first}")
+  math(EXPR after_long "${long} + 1")
   add_test(NAME ${name} COMMAND spilo-sim --seed 1 --seeds ${first} ${ARGN})
   add_test(NAME ${name}_long COMMAND spilo-sim --seed ${next} --seeds ${others} ${ARGN})
-  set_tests_properties(${name} ${name}_long PROPERTIES LABELS sim TIMEOUT 2400 RESOURCE_LOCK computing)
+  add_test(NAME ${name}_soak COMMAND spilo-sim --seed ${after_long} --seeds ${soak} ${ARGN})
+  set_tests_properties(${name} ${name}_long ${name}_soak PROPERTIES LABELS sim TIMEOUT 2400 RESOURCE_LOCK computing)
+  set_tests_properties(${name}_long PROPERTIES COST 30)
   spilo_basic(${name} NEEDS spilo-sim)
   spilo_long(${name}_long)
+  spilo_soak(${name}_soak)
 endfunction()
-spilo_seeds(sim_seeds 100 2000)
-set_tests_properties(sim_seeds sim_seeds_long PROPERTIES PROCESSORS 2 COST 200)
+spilo_seeds(sim_seeds 100 500 1500)
+set_tests_properties(sim_seeds sim_seeds_long sim_seeds_soak PROPERTIES PROCESSORS 2 COST 200)
 # These faults happen only with the option --fault.
 foreach(fault replay noreads nowrites badkey standin)
-  spilo_seeds(sim_seeds_${fault} 10 200 --fault ${fault})
+  spilo_seeds(sim_seeds_${fault} 10 50 150 --fault ${fault})
 endforeach()
 # These faults also need --fault. Their runs are longer, so there are fewer seeds.
 foreach(fault coldstore mount promote handover)
-  spilo_seeds(sim_seeds_${fault} 5 60 --fault ${fault})
+  spilo_seeds(sim_seeds_${fault} 5 20 40 --fault ${fault})
 endforeach()
 # Short schedules of failovers in each synchronous mode.
 foreach(mode on strict quorum)
-  spilo_seeds(sim_fence_${mode} 100 20000 --fence ${mode})
+  spilo_seeds(sim_fence_${mode} 100 2000 18000 --fence ${mode})
 endforeach()
 # Whole zones fail.
-spilo_seeds(sim_zones 30 2000 --zones)
+spilo_seeds(sim_zones 30 300 1700 --zones)
 # With a sanitizer each simulation takes longer, so there are only six. ThreadSanitizer also checks that simulations in different threads share no
 # data.
 add_test(NAME sim_seeds_sanitized COMMAND spilo-sim --seed 5001 --seeds 6)

@@ -12,7 +12,7 @@ checksum() { # checksum CONDITION…: of the files that a build or a test can re
 journal_open() {
   local sources pages earlier="" earlier_pages=""
   JOURNAL=$1
-  sources=$(checksum ! -name '*.md') pages=$(checksum -name '*.md')
+  sources=$(checksum ! -name '*.md' ! -path ./tests/durations.tsv) pages=$(checksum -name '*.md')
   [ ! -s "$JOURNAL" ] || read -r earlier earlier_pages <"$JOURNAL"
 
   if [ "$2" != never ] && [ "$earlier" = "$sources" ]; then
@@ -39,7 +39,9 @@ journal_keep_passed() {
     END { for (test in last) if (last[test] != "") print last[test] }' "$JOURNAL" >"$JOURNAL.new"
   mv "$JOURNAL.new" "$JOURNAL"
 }
-journal_count() { tail -n +2 "$JOURNAL" | cut -f 1,2 | sort -u | wc -l; }
+journal_count() { awk -F '\t' 'NR > 1 && $1 != "stage" && !seen[$1, $2]++ { ++count } END { print count + 0 }' "$JOURNAL"; }
+journal_stage() { printf 'stage\t%s\tpassed\t%s\t\n' "$1" "$2" >>"$JOURNAL"; } # journal_stage NAME SECONDS
+journal_durations() { "$results_script" "$JOURNAL" durations "$1"; }               # journal_durations FILE
 # journal_summary [--strict]: prints the closing lines, and fails if the run has failed.
 journal_summary() { "$results_script" "$JOURNAL" summarize "$@"; }
 

@@ -19,6 +19,7 @@ NOISE = re.compile(
     r"|Added \d+ tests|Checking test dependency|test \d+$|The following tests passed|\t\S+$|$"
 )
 EXCUSE = "the machine lacks "
+STAGE = "stage"  # in place of a build directory: the line has the duration of a stage of run.sh
 
 
 class Result(NamedTuple):
@@ -67,7 +68,7 @@ def record(journal: Path, build: str) -> None:
 
 def summarize(journal: Path, strict: bool) -> bool:
     """Prints the closing lines of a run. Returns whether the run has passed."""
-    results = read_journal(journal)
+    results = [result for result in read_journal(journal) if result.build != STAGE]
     passed = [result for result in results if result.outcome == "passed"]
     skipped = [result for result in results if result.outcome == "skipped"]
     refused = [result for result in skipped if strict and not result.reason.startswith(EXCUSE)]
@@ -86,6 +87,22 @@ def summarize(journal: Path, strict: bool) -> bool:
     return not failed
 
 
+def read_durations(file: Path) -> dict[str, float]:
+    lines = file.read_text(encoding="utf-8").splitlines() if file.exists() else []
+    return {name: float(seconds) for name, seconds in (line.split("\t") for line in lines)}
+
+
+def write_durations(journal: Path, file: Path) -> None:
+    """Puts the seconds of the stages and of the passed tests into a file, and keeps its others."""
+    durations = read_durations(file)
+    for result in read_journal(journal):
+        if result.outcome == "passed" and result.build in ("build", STAGE):
+            name = f"{STAGE} {result.name}" if result.build == STAGE else result.name
+            durations[name] = float(result.seconds)
+    lines = (f"{name}\t{seconds:.0f}\n" for name, seconds in sorted(durations.items()))
+    file.write_text("".join(lines), encoding="utf-8")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("journal", type=Path)
@@ -94,10 +111,13 @@ def main() -> None:
     commands.add_parser("summarize", help=summarize.__doc__).add_argument(
         "--strict", action="store_true", help="a skip fails, unless the machine lacks something"
     )
+    commands.add_parser("durations", help=write_durations.__doc__).add_argument("file", type=Path)
     options = parser.parse_args()
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     if options.command == "record":
         record(options.journal, options.build)
+    elif options.command == "durations":
+        write_durations(options.journal, options.file)
     elif not summarize(options.journal, options.strict):
         sys.exit(1)
 

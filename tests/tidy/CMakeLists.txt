@@ -4,7 +4,9 @@ add_test(NAME scripts COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/scripts.sh ${CMAKE_SOU
 set_tests_properties(scripts PROPERTIES LABELS unit TIMEOUT 1800 COST 120)
 add_test(NAME journal COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/journal_test.sh)
 add_test(NAME skips COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/skips_test.sh)
-spilo_basic(journal skips)
+add_test(NAME budget_rules COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/budget_test.sh)
+spilo_basic(journal skips budget_rules)
+add_test(NAME budget COMMAND python3 -B ${CMAKE_SOURCE_DIR}/tests/support/budget.py ${CMAKE_BINARY_DIR} ${CMAKE_SOURCE_DIR}/tests/durations.tsv)
 add_test(NAME headers COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/headers.sh ${CMAKE_SOURCE_DIR} ${CMAKE_CXX_COMPILER})
 set_tests_properties(headers PROPERTIES LABELS unit TIMEOUT 600 RESOURCE_LOCK computing COST 60)
 # Repeats the check of `headers` for each source file.
