@@ -77,8 +77,10 @@ function(spilo_long)
   set_property(TEST ${ARGN} APPEND PROPERTY LABELS long)
 endfunction()
 
-# spilo_soak(TEST…): `run.sh --long` leaves these tests out, because it has a budget: see support/budget.py. Use it for further rounds of a test, and
-# for benchmarks. Each kind of fault, each store, and the module of each PostgreSQL version keep a test without this label.
+# spilo_soak(TEST…): only `run.sh --soak` runs these tests, with a fresh seed in the variable SEED. --long has a budget: see support/budget.py.
+# Use it for further rounds of a test, and for benchmarks.
+# Each kind of fault, each store, and the module of each PostgreSQL version keep a test without this label.
+set(spilo_with_seed ${CMAKE_CURRENT_SOURCE_DIR}/support/with_seed.sh)  # passes SEED as the option --seed
 function(spilo_soak)
   set_property(TEST ${ARGN} APPEND PROPERTY LABELS long soak)
 endfunction()

@@ -1,35 +1,42 @@
 #!/usr/bin/env bash
 # Installs what the tests need, builds and runs them. Needs Debian 12 or 13, GCC 16, CMake 4.4, and root or a user with sudo.
-#   (no option)   unit, table and simulator tests; conformance and a real failover on SQLite, etcd, Consul and ZooKeeper; the CLI; embedding
-#   --full        every kind of test, as in CI; also installs clang, a browser, container engines and Kubernetes
-#   --long        --full, and further stores, versions, faults and seeds; run it again to continue after an interruption
-#   --continue    leaves out the tests that passed in the last unfinished run of this level, even if the sources have changed
-#   --quick       leaves out the sanitizer builds and clang-tidy of --full and --long
-#   --only REGEX  runs only the tests whose names match, of any level, in the default build
+#   (no option)     unit, table and simulator tests; conformance and a real failover on SQLite, etcd, Consul and ZooKeeper; the CLI; embedding
+#   --full          every kind of test, as in CI; also installs clang, a browser, container engines and Kubernetes
+#   --long          --full, and further stores, versions, faults and seeds; run it again to continue after an interruption
+#   --soak MINUTES  draws from the further rounds and the benchmarks that --long leaves out, with fresh seeds, until the time is over
+#   --continue      leaves out the tests that passed in the last unfinished run of this level, even if the sources have changed
+#   --quick         leaves out the sanitizer builds and clang-tidy of --full and --long
+#   --only REGEX    runs only the tests whose names match, of any level, in the default build; with --soak, draws only from them
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source tests/support/install.sh
 source tests/support/journal.sh
+source tests/support/soak.sh
 
-arguments=("$@") level=basic quick=0 only="" continues=never
+arguments=("$@") level=basic quick=0 only="" minutes="" continues=never
 while [ $# -gt 0 ]; do
   case "$1" in
     --full) [ "$level" = long ] || level=full ;;
     --long) level=long ;;
+    --soak)
+      [[ ${2:-} =~ ^[1-9][0-9]{0,5}$ ]] || { echo "tests/run.sh: --soak needs a number of minutes; see --help" >&2; exit 2; }
+      minutes=$2
+      shift ;;
     --continue) continues=always ;;
     --quick) quick=1 ;;
     --only)
       [ -n "${2:-}" ] || { echo "tests/run.sh: --only needs a regular expression; see --help" >&2; exit 2; }
       only=$2
       shift ;;
-    -h|--help) sed -n '2,8p' "$0" | cut -c3-; exit 0 ;;
+    -h|--help) sed -n '2,9p' "$0" | cut -c3-; exit 0 ;;
     *) echo "tests/run.sh: unknown argument '$1'; see --help" >&2; exit 2 ;;
   esac
   shift
 done
 [ -z "$only" ] || level=only
+[ -z "$minutes" ] || level=soak
 case "$level" in
-  basic|only) quick=1 ;;
+  basic|only|soak) quick=1 ;;
   long) [ "$continues" = always ] || continues=unchanged ;;
 esac
 
@@ -55,7 +62,12 @@ if [ "$(id -u)" = 0 ] && ! setpriv --reuid=postgres --regid=postgres --clear-gro
   cp -a . "$copy/spilo"
   rm -rf "$copy"/spilo/build*
   chmod 755 "$copy/spilo"
-  SPILO_TEST_JOURNAL=$journal "$copy/spilo/tests/run.sh" "${arguments[@]}"
+  status=0
+  SPILO_TEST_JOURNAL=$journal "$copy/spilo/tests/run.sh" "${arguments[@]}" || status=$?
+  # The records of the run must outlive the copy.
+  for file in build/soak build/durations.tsv; do [ ! -e "$copy/spilo/$file" ] || { mkdir -p build && cp -a "$copy/spilo/$file" build/; }; done
+  [ "$level" != long ] || [ ! -e "$copy/spilo/tests/durations.tsv" ] || cp "$copy/spilo/tests/durations.tsv" tests/
+  [ $status = 0 ] || exit $status
   mkdir -p build && cp -a "$copy/spilo/build/bin" build/
   exit
 fi
@@ -80,6 +92,7 @@ configure default
 case "$level" in
   basic) selected=(-L '^basic$' -LE '^long$') ;;
   only) selected=(-R "$only") ;;
+  soak) selected=(-L '^soak$' -R "${only:-.}") ;;
   *) selected=(-LE '^long$') ;;
 esac
 count=$(count_tests build "${selected[@]}")
@@ -115,6 +128,12 @@ in_memory() {
   printf '#!/bin/sh\n' >"$memory/runs" && chmod 755 "$memory/runs" && "$memory/runs" 2>/dev/null || return 1
 }
 ! in_memory || export TMPDIR=$memory
+
+if [ "$level" = soak ]; then
+  stage "soak: $minutes minutes"
+  soak build $((minutes * 60)) -R "${only:-.}"
+  exit
+fi
 
 # Prints the lines of the log that show why each failed test has failed.
 why_failed() {

@@ -7,7 +7,8 @@ if [ -z "${NETWORK_NAME:-}" ]; then
   [ "$(id -u)" = 0 ] || become_root=(sudo)
   "${become_root[@]}" ip netns add "$NETWORK_NAME" || die "network namespaces need root or sudo"
   exec "${become_root[@]}" ip netns exec "$NETWORK_NAME" env "NETWORK_NAME=$NETWORK_NAME" "NETWORK=$NETWORK" "MEMBERS=${MEMBERS:-}" \
-    "RESULTS=${RESULTS:-}" "ROUNDS=${ROUNDS:-}" "TTL=$TTL" "PATH=$PATH" "CI=${CI:-}" "TMPDIR=${TMPDIR:-/tmp}" "$0" "$BIN" "$STORE" "$@"
+    "RESULTS=${RESULTS:-}" "ROUNDS=${ROUNDS:-}" "TTL=$TTL" "PATH=$PATH" "CI=${CI:-}" "TMPDIR=${TMPDIR:-/tmp}" ${SEED:+"SEED=$SEED"} \
+    "$0" "$BIN" "$STORE" "$@"
 fi
 NETWORK_OF_NODES=10.77.0.0/24
 MEMBER_HOST=10.77.0.2

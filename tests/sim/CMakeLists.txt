@@ -30,14 +30,13 @@ add_executable(spilo-sim spilo_sim_main.cpp)
 target_link_libraries(spilo-sim PRIVATE spilo_schedules CLI11::CLI11 spilo_warnings spilo_sanitizers)
 
 # spilo_seeds(NAME FIRST LONG SOAK [OPTION…]): simulates the seeds 1 to FIRST in every run, and the others up to LONG in the test NAME_long.
-# NAME_soak simulates SOAK further seeds.
+# NAME_soak simulates SOAK fresh seeds.
 function(spilo_seeds name first long soak)
   math(EXPR next "${first} + 1")
   math(EXPR others "${long} - ${first}")
-  math(EXPR after_long "${long} + 1")
   add_test(NAME ${name} COMMAND spilo-sim --seed 1 --seeds ${first} ${ARGN})
   add_test(NAME ${name}_long COMMAND spilo-sim --seed ${next} --seeds ${others} ${ARGN})
-  add_test(NAME ${name}_soak COMMAND spilo-sim --seed ${after_long} --seeds ${soak} ${ARGN})
+  add_test(NAME ${name}_soak COMMAND ${spilo_with_seed} $<TARGET_FILE:spilo-sim> --seeds ${soak} ${ARGN})
   set_tests_properties(${name} ${name}_long ${name}_soak PROPERTIES LABELS sim TIMEOUT 2400 RESOURCE_LOCK computing)
   set_tests_properties(${name}_long PROPERTIES COST 30)
   spilo_basic(${name} NEEDS spilo-sim)

@@ -80,6 +80,8 @@ def summarize(journal: Path, strict: bool) -> bool:
     for result in skipped:
         verdict = "FAILS, because this level allows no such skip" if result in refused else ""
         print(f"{result.title()} {verdict or 'is skipped'}: {result.reason}")
+    if failed:
+        print(f"Failed: {', '.join(map(Result.title, failed))}.")
     print(f"{len(passed)} passed, {len(failed)} failed, {len(skipped) - len(refused)} skipped")
     groups = {"Skipped": skipped, "Skipped in part": partly}
     if skipped or partly:
