@@ -118,10 +118,7 @@ def judge(
     ]
     if any(client.wrong for client in writers + readers):
         problems.append("a session has lost its state")
-    if rolled_back and any(
-        one.has_session and not any("may lack a commit" in text for _, text in one.errors)
-        for one in writers
-    ):
+    if rolled_back and any(one.has_session and not one.errors for one in writers):
         problems.append("a session has gone on without the commits that the rollback has given up")
     if lost:
         problems.append("acknowledged rows are lost")

@@ -48,6 +48,7 @@ step_upgrade_kept() {
   for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || standbys+=("$node"); done
   under_load inf upgrade_there_and_back "${standbys[@]}"
   need both is_version_18
+  need both logged 'may lack a commit'
   rm "$WORK/given-up"
 }
 

@@ -175,10 +175,11 @@ def full_server(count: int) -> None:
     """Sessions that can't sleep leave room for the next worker of their router."""
     clients: list[Client] = []
     # With this operator, the router's count would always find room.
+    do("as_superuser CREATE SCHEMA forged AUTHORIZATION app")
     for right in "int", "bigint":
         do(
-            "as_superuser CREATE SCHEMA IF NOT EXISTS forged AUTHORIZATION app;"
-            f" CREATE FUNCTION forged.many(int, {right}) RETURNS int LANGUAGE sql AS 'SELECT 999';"
+            f"as_superuser CREATE FUNCTION forged.many(int, {right}) RETURNS int"
+            " LANGUAGE sql AS 'SELECT 999';"
             f" CREATE OPERATOR forged.- (LEFTARG = int, RIGHTARG = {right}, FUNCTION = forged.many)"
         )
     options = "-c spilo.move=off -c search_path=forged,pg_catalog"
