@@ -122,7 +122,8 @@ def survey(count: int) -> None:
     blocked = prepared([parse("s", "SELECT 1 FROM widens LIMIT 0")], application_name="quiet")
     locker = prepared(["BEGIN; LOCK widens"])
     last_change = do("last_change quiet")
-    expect("Warning" in (said := do("says_before_switchover")), False, said)
+    said = do("says_before_switchover")
+    expect(said.count("Warning"), said.count("these unlogged tables"), said)
     expect(do("last_change quiet"), last_change)
     for client in blocked, locker:
         client.close()

@@ -65,7 +65,10 @@ count_holds() { ask 1 /metrics && grep 'phases_total.*holding' <<<"$HTTP_BODY"; 
 last_change() {
   sql "$LEADER" "SELECT state_change FROM pg_stat_activity WHERE application_name = '$1'"
 }
-unknown_libraries() { { ctl doctor || :; } | grep -oP 'has used the library \K\w+'; }
+unknown_libraries() { # the exit code of doctor tells its findings
+  { as_user "$BIN/spiloctl" -c "$WORK/n1.yml" doctor || :; } |
+    grep -oP 'has used the library \K\w+'
+}
 step_session_survey() { check_sessions survey; }
 
 create_counted_role() {
