@@ -78,8 +78,8 @@ installation() {
   healthy
   run 1 install 'yml list'
   for port in 2379 2380; do
-    on 9 "curl -sf --cacert ca.crt --cert n1.crt --key n1.key https://10.0.0.1:$port/version"
-    ! on 9 "curl -sf --cacert ca.crt https://10.0.0.1:$port/version || curl -sf http://10.0.0.1:$port/version" ||
+    on 1 "curl -sSf --http1.1 --cacert ca.crt --cert n1.crt --key n1.key https://10.0.0.1:$port/version"
+    ! on 1 "curl -sf --http1.1 --cacert ca.crt https://10.0.0.1:$port/version || curl -sf http://10.0.0.1:$port/version" ||
       die "etcd needs no certificate on port $port"
   done
   application 'CREATE TABLE orders AS SELECT generate_series(1, 100) AS id'
