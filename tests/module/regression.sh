@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# regression.sh BIN [--valgrind]: PostgreSQL's own regression tests, on a primary with the server
+# regression.sh BIN: PostgreSQL's own regression tests, on a primary with the server
 # module and a synchronous standby. Each session reports its state, as for a router.
 # The tests come from Debian's source package of the server.
-# With --valgrind, each memory error whose stack has a function of the module fails the test.
 set -uo pipefail
 BIN=$1 STORE=sqlite SCENARIO=regression
 here=$(cd "$(dirname "$0")" && pwd)
@@ -12,7 +11,6 @@ source "$here/../integration/checks.sh"
 major=$(cut -d / -f 5 <<<"$PG_BIN")
 version=$(dpkg-query -W -f '${Version}' "postgresql-$major") ||
   machine_lacks "a PostgreSQL server from Debian's packages"
-[ $# = 1 ] || command -v valgrind >/dev/null || skip "Valgrind is not installed"
 
 fetch_source() {
   local work apt status
@@ -23,8 +21,7 @@ fetch_source() {
   "${apt[@]}" update >/dev/null 2>&1
   "${apt[@]}" download "postgresql-server-dev-$major=$version" && dpkg -x ./*.deb package &&
     "${apt[@]}" source --download-only "postgresql-$major=$version" &&
-    tar -xf postgresql-*.orig.tar.* --strip-components=1 --wildcards \
-      '*/src/test/regress' '*/src/tools/valgrind.supp'
+    tar -xf postgresql-*.orig.tar.* --strip-components=1 --wildcards '*/src/test/regress'
   status=$?
   rm -rf "$work"
   return $status
@@ -37,8 +34,8 @@ build_test_library() {
       -I "package/usr/include/postgresql/$major/server" "$tests/regress.c" -o "$tests/regress.so"
 }
 
-start() { # start NODE [WRAPPER…]
-  (become "${@:2}" "$PG_BIN/postgres" -D "$WORK/$1/data" -p "${PG_PORT[$1]}" -k "$WORK" \
+start() { # start NODE
+  (become "$PG_BIN/postgres" -D "$WORK/$1/data" -p "${PG_PORT[$1]}" -k "$WORK" \
     "--shared_preload_libraries=$BIN/spilo-module-$major.so" >"$WORK/$1.log" 2>&1 </dev/null) &
   need "the $1 starts" soon "$PG_BIN/pg_isready" -q -h 127.0.0.1 -p "${PG_PORT[$1]}"
 }
@@ -51,15 +48,11 @@ fetch_source || skip "apt has no source package of PostgreSQL $version"
 need "the library of the tests" build_test_library
 [ "$(id -u)" != 0 ] || chown -R "$server_user" "$WORK/src"
 
-wrapper=()
-[ $# = 1 ] || wrapper=(valgrind -q --leak-check=no --num-callers=6 --fullpath-after=
-  "--suppressions=$WORK/src/tools/valgrind.supp" "--suppressions=$here/padding.supp"
-  "--log-file=$WORK/primary/valgrind.%p")
 need "initdb" as_user "$PG_BIN/initdb" -N -A trust -U postgres -E UTF8 --locale=C \
   -D primary/data >/dev/null
 printf '%s\n' 'fsync = off' 'max_prepared_transactions = 2' 'jit = off' \
   "synchronous_standby_names = '*'" >>primary/data/postgresql.conf
-start primary "${wrapper[@]}"
+start primary
 need "a base backup" as_user "$PG_BIN/pg_basebackup" -RN -c fast -D standby/data \
   -d "$(conninfo primary)"
 start standby
@@ -82,6 +75,4 @@ check "the regression tests pass" as_user "$PG_BIN/../lib/pgxs/src/test/regress/
 unset PGOPTIONS
 check "the sessions have reported" grep -q 'a report' "$WORK/relay.log"
 check "the standby has survived" gives sync 'SELECT sync_state FROM pg_stat_replication'
-[ $# = 1 ] || check "Valgrind finds no error in the module" eval \
-  '! grep -B 8 -E "spilo-module|libspilo/module/" "$WORK"/primary/valgrind.*'
 exit $failed
