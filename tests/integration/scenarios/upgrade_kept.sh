@@ -15,8 +15,8 @@ scenario_upgrade_kept() {
   WAL_SEGMENT_MB=1 upgrade_cluster
   set_config '{"member_slots_ttl": 1}'
   writer_stop
-  sql "$OLD" "select from pg_create_logical_replication_slot('feed', 'test_decoding')"
-  need "the slot is copied" soon gives 1 count_slots "$OTHER" "slot_name = 'feed' and not temporary"
+  sql "$OLD" "select from pg_create_logical_replication_slot('copied', 'test_decoding')"
+  need "the slot is copied" soon gives 1 count_slots "$OTHER" "slot_name = 'copied' and not temporary"
   upgrade_succeeds --keep "$OTHER" --force
   need "list shows the choice" soon is_kept "$OTHER"
   check "doctor shows it" doctor_names upgrade-open
@@ -47,7 +47,7 @@ scenario_upgrade_kept() {
   check "list names the slot that it lacks" soon ctl_shows list 'lost the logical slots \[late'
   check "no consumer can resume at a position of the new version" \
     gives 0 count_slots "$OTHER" "slot_type = 'logical' and wal_status <> 'lost'"
-  sql "$OTHER" "select from pg_drop_replication_slot('feed')"
+  sql "$OTHER" "select from pg_drop_replication_slot('copied')"
   need "the listed slot is given up" ctl_says 0 edit-config --force -q -s slots=null
   rolls_back
   client_start
