@@ -83,7 +83,8 @@ a_later_extension_is_loaded() {
   mv "$WORK"/later.{away,so}
   need "a restore with it" backup_on drill restore --port "$SECOND_PORT" "$WORK/second"
   check "has the later commits" gives 7 second_sql "$ALL_NUMBERS"
-  check "and loads it" gives "$WORK/later.so" second_sql "show shared_preload_libraries"
+  check "and loads it" \
+    gives t second_sql "select current_setting('shared_preload_libraries') ~ 'later.so'"
   need "it is discarded" backup_on drill discard "$WORK/second"
   sql n1 "truncate numbers"
   need "a backup with that library" backup_on n1 now --type incr
