@@ -150,14 +150,14 @@ scenario_overrides() {
 scenario_unreadable_answer() {
   shared_cluster
   need "the answer changes" sql "$OLD" "
-    create function pg_catalog.spoil(text, name, json) returns text
-      language sql as 'select chr(123)';
-    create aggregate pg_catalog.json_object_agg(name, json) (sfunc = spoil, stype = text)"
+    create function pg_catalog.spoil(json, name, json) returns json
+      language internal as 'pgsql_version';
+    create aggregate pg_catalog.json_object_agg(name, json) (sfunc = spoil, stype = json)"
   sql "$OLD" "select pg_terminate_backend(pid) from pg_stat_activity
     where application_name = 'libspilo'" >/dev/null
   check "why shows the leader's error" soon ctl_shows why "Now: $OLD: [^:]*can't read.*not JSON"
   need "the answer changes back" sql "$OLD" "drop function pg_catalog.spoil cascade"
-  check "the error ends" soon eval '! ctl_shows list "not JSON"'
+  check "the error ends" soon replicas_stream
 }
 
 has_no_task() { http GET "${REST_PORT[$1]}" /patroni && [[ $HTTP_BODY != *'"task"'* ]]; }
