@@ -224,6 +224,7 @@ TEST_CASE("decide: a replica restarts for a logical slot only if it must, and on
   }
   SUBCASE("the other standby of a strict cluster has not come back") {
     c.config().synchronous_mode = c.config().synchronous_mode_strict = true;
+    c.cluster().sync.leader = NodeName("n2");
     member(c, "n3").replication_state = "streaming";
     REQUIRE(starts(ha::TaskKind::restart));
     member(c, "n3").replication_state.clear();
