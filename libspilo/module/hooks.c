@@ -89,8 +89,9 @@ typedef int CacheNumber;
 typedef SysCacheIdentifier CacheNumber;
 #endif
 
-// The catalog of this callback hardly ever changes, so its calls are resets of all caches.
+// The cause is a reset of all caches, which has the hash 0, or a loaded slot.
 static void on_cache_reset(Datum unused, CacheNumber cache, uint32 hash) {
+  renew_horizons();
   if (hash == 0) await_sql_decoding();
 }
 
@@ -188,7 +189,7 @@ void install_hooks(void) {
   INSTALL(fmgr_hook, call);
   INSTALL(ClientAuthentication_hook, login);
   RegisterXactCallback(on_transaction, NULL);
-  CacheRegisterSyscacheCallback(TSPARSEROID, on_cache_reset, 0);
+  CacheRegisterSyscacheCallback(QUIET_CACHE, on_cache_reset, 0);
 
   previous_methods = PqCommMethods;
   methods = *previous_methods;

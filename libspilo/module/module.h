@@ -163,7 +163,10 @@ extern void restore_process_id(int32 at_login);
 extern bool replaces_notification(const char* body, size_t length);
 
 // ---- slot_copy.c
+// A system cache whose catalog hardly ever changes. hooks.c has a callback for it.
+#define QUIET_CACHE TSPARSEROID
 extern void slot_copy_init(void);
+extern void renew_horizons(void);
 // Returns false unless the statement is the agent's `SET spilo.slot_copy`.
 extern bool runs_slot_command(const Node* node);
 

@@ -7,9 +7,13 @@
 #include "port/pg_crc32c.h"
 #include "replication/slot.h"
 #include "replication/walreceiver.h"
+#include "storage/proc.h"
+#include "storage/procarray.h"
+#include "storage/sinval.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/syscache.h"
 
 // The file `state` of a slot, as ReplicationSlotOnDisk in PostgreSQL's slot.c.
 typedef struct SlotFile {
@@ -58,6 +62,14 @@ static void acquire(const char* name) {
 #endif
 }
 
+// Since version 14, a process remembers which rows no snapshot or slot needs any more. A loaded slot
+// can need older rows, and the process would prune them after a promotion.
+void renew_horizons(void) {
+#if PG_VERSION_NUM >= 140000
+  if (MyProc != NULL && IsUnderPostmaster) (void)GetOldestNonRemovableTransactionId(NULL);
+#endif
+}
+
 static void fill(ReplicationSlot* slot, ReplicationSlotPersistentData data) {
   data.persistency = slot->data.persistency;
   SpinLockAcquire(&slot->mutex);
@@ -73,6 +85,9 @@ static void fill(ReplicationSlot* slot, ReplicationSlotPersistentData data) {
   ReplicationSlotSave();
   ReplicationSlotsComputeRequiredXmin(false);
   ReplicationSlotsComputeRequiredLSN();
+  // Each process calls renew_horizons() before it next opens a catalog.
+  const SharedInvalidationMessage message = {.cc = {.id = QUIET_CACHE, .hashValue = 1}};
+  SendSharedInvalidMessages(&message, 1);
 
   // After SIGHUP the WAL receiver sends its feedback at once. Until then, only the primary's own
   // slot protects the catalog rows that this copy needs.

@@ -199,6 +199,19 @@ def test_waiting_consumer_lets_server_stop() -> None:
 def test_running_standby_loads_slot() -> None:
     new_slot()
     standby = answers.standby
+    # A session of the standby learns that no slot needs the catalog row of this table.
+    ask("CREATE TABLE gone (n int); INSERT INTO gone VALUES (59)")
+    table = ask("SELECT 'gone'::regclass::oid")
+    ask("DROP TABLE gone")
+    ask("CHECKPOINT")
+    expect(Request("INSERT INTO t VALUES (NULL)"), "C")
+    replayed = f"SELECT pg_last_wal_replay_lsn() >= '{ask('SELECT pg_current_wal_flush_lsn()')}'"
+    until(lambda: standby.own.ask(replayed) == "t", "the replay")
+    standby.own.ask("CHECKPOINT")  # only then does the standby set the row's hint bits
+    old = standby.client(options="-c spilo.internal=on")
+    look = f"SET enable_seqscan = off; SELECT 1 FROM pg_class WHERE oid = {table}"
+    assert old.ask(look) == ""
+
     state = slot_file("state").read_bytes().hex()
     slots = "SELECT slot_name FROM pg_replication_slots"
     assert standby.own.ask(f"SET spilo.slot_copy = 'add {state[:-2]}ff'") == "22023"
@@ -211,10 +224,12 @@ def test_running_standby_loads_slot() -> None:
     for command in f"add {state}", "keep feed", f"replace {state}", "keep feed":
         assert standby.own.ask(f"SET spilo.slot_copy = '{command}'") == ""
     expect(Request("INSERT INTO t VALUES (60)"), "C")
-    standby.stop()
-    standby.start()
     assert standby.own.ask("SELECT pg_promote()") == "t"
-    assert standby.own.ask(CHANGES).endswith(":60")
+    assert old.ask(look) == ""
+    standby.stop("fast")
+    standby.start()
+    changes = standby.own.ask(CHANGES)
+    assert ":59" in changes and changes.endswith(":60"), changes
 
 
 answers.run_tests(globals(), "wal_level=logical", "spilo.hold_consumers=on")
