@@ -15,7 +15,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, Union
+from typing import Any, Union, cast
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "router"))
 from protocol_client import SYNC, Client, Closed, execute, message, parse, query  # noqa: E402
@@ -509,7 +509,6 @@ def run_tests(tests: dict[str, Any], *further_settings: str) -> None:
         shutil.rmtree(WORK)
 
 
-primary: Server
-standby: Server
+primary = standby = cast(Server, None)  # run_tests() starts them
 if __name__ == "__main__":
     run_tests(globals(), "wal_retrieve_retry_interval=50ms")

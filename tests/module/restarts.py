@@ -171,8 +171,9 @@ def test_chain_keeps_modes_of_lost_transaction() -> None:
     show = "SHOW transaction_isolation; SHOW transaction_read_only; SHOW transaction_deferrable"
     for modes in "ISOLATION LEVEL SERIALIZABLE READ ONLY DEFERRABLE", "":
         first = prepared([f"BEGIN {modes}"])
-        for failure in [], ["SELECT 1"]:
-            session = prepared([lost(f"spilo.lost.{first.parts[RISKS, 0][1]}"), *failure])
+        for fails in False, True:
+            session = prepared([lost(f"spilo.lost.{first.parts[RISKS, 0][1]}")])
+            expect(fails and session.ask("SELECT 1"), fails and "40001")
             expect(session.ask(f"ROLLBACK AND CHAIN; {show}"), first.ask(show), modes)
     session = prepared([lost("spilo.lost")])
     expect([session.ask(it) for it in ("ROLLBACK AND CHAIN", "TABLE t")], ["25000", "40001"])
