@@ -319,9 +319,15 @@ void Nemesis::change_sync() {
 void Nemesis::restore_sync() {
   if (plan_.weights.change_sync == 0) return;
   const auto& planned = plan_.cluster;
-  cluster_.configure("synchronous_mode", planned.synchronous_mode);
-  cluster_.configure("synchronous_mode_strict", planned.synchronous_mode_strict);
-  cluster_.configure("synchronous_node_count", std::int64_t{planned.synchronous_node_count});
+  if (planned.mode_is_default) {
+    for (const char* key :
+         {"synchronous_mode", "synchronous_mode_strict", "synchronous_node_count"})
+      cluster_.configure(key, json::Value());
+  } else {
+    cluster_.configure("synchronous_mode", planned.synchronous_mode);
+    cluster_.configure("synchronous_mode_strict", planned.synchronous_mode_strict);
+    cluster_.configure("synchronous_node_count", std::int64_t{planned.synchronous_node_count});
+  }
   // The operator may still write a member's configuration into a restored store. So set the planned
   // values until a node leads.
   if (cluster_.truth().store_was_set_back && !cluster_.leader())

@@ -13,6 +13,9 @@ using std::chrono::seconds;
 
 constexpr unsigned highest_weight = 10;  // that a seed gives
 
+// The share of the seeds that have the shipped defaults.
+constexpr unsigned permille_with_defaults = 600;
+
 using Check = bool ha::Identity::Plant::*;
 
 // A deliberate mistake in the code under test, which the checkers must find. It does no harm
@@ -196,6 +199,17 @@ bool may_have(const Simulation::Options& cluster, std::string_view fault) {
   return true;
 }
 
+// Leaves the replication settings to the agents, like the configuration that we ship.
+void use_shipped_defaults(Simulation::Options& cluster) {
+  cluster.sets_defaults.assign(cluster.nodes, true);
+  cluster.mode_is_default = true;
+  cluster.synchronous_mode = "quorum";
+  cluster.synchronous_mode_strict = cluster.nodes >= 3;
+  cluster.synchronous_node_count = 1;
+  cluster.failsafe = true;
+  cluster.wait_for_all_standbys = false;
+}
+
 // A plant without a row names a check that no longer exists. It switches nothing off.
 const PlantRow& row_of(Plant plant) noexcept {
   const auto* row = std::ranges::find(plants, plant, &PlantRow::plant);
@@ -238,7 +252,11 @@ bool give_fault(SwarmPlan& plan, std::string_view name) {
   if (may_have(cluster, name)) return true;
   cluster.wait_for_all_standbys = false;
   if (name == "stranger" || name == "sync") cluster.synchronous_mode = "on";
-  if (name == "site") cluster.synchronous_mode.clear();
+  if (name == "site") {
+    cluster.synchronous_mode.clear();
+    cluster.sets_defaults.clear();
+    cluster.mode_is_default = false;
+  }
   cluster.standby = name == "site";
   if (!cluster.standby) plan.weights.change_site = 0;
   if (cluster.standby) plan.adopted = false;
@@ -310,6 +328,9 @@ SwarmPlan draw_plan(std::uint64_t seed, std::optional<std::size_t> nodes, Plant 
     cluster.synchronous_mode_strict = rng.chance(300);
     cluster.synchronous_node_count = static_cast<int>(rng.between(1, 2));
   }
+  // A run with a plant keeps its drawn settings, because the tests name seeds that find the plant.
+  if (plant == Plant::none && Rng(seed).fork("defaults").chance(permille_with_defaults))
+    use_shipped_defaults(cluster);
   // When a cluster starts to follow an external server, it discards its own commits. So this fault
   // is only for runs in which commits are allowed to get lost.
   if (rng.chance(150) && cluster.synchronous_mode.empty() && !cluster.wait_for_all_standbys) {
@@ -342,7 +363,7 @@ std::string SwarmPlan::text() const {
     if (weights.*weight > 0) faults += fmt::format(" {} {}", name, weights.*weight);
   return fmt::format(
       "seed {} plant {}: {} nodes{}, ttl {} loop_wait {} retry_timeout {}, failsafe {}, start "
-      "timeout {}s, synchronous {}, commits wait for {} every {} ms, drift {} and {} ppm, linger "
+      "timeout {}, synchronous {}, commits wait for {} every {} ms, drift {} and {} ppm, linger "
       "{:.1f}s; faults "
       "for {:.0f}s, gap {:.1f}s, length {:.1f}s:{}",
       c.seed,
@@ -353,12 +374,14 @@ std::string SwarmPlan::text() const {
       in_seconds(c.timing.loop_wait),
       in_seconds(c.timing.retry_timeout),
       c.failsafe,
-      in_seconds(c.primary_start_timeout),
+      c.mode_is_default ? std::string("by default")
+                        : fmt::format("{}s", in_seconds(c.primary_start_timeout)),
       c.synchronous_mode.empty() ? "off"
-                                 : fmt::format("{}{} {}",
+                                 : fmt::format("{}{} {}{}",
                                                c.synchronous_mode,
                                                c.synchronous_mode_strict ? " strict" : "",
-                                               c.synchronous_node_count),
+                                               c.synchronous_node_count,
+                                               c.mode_is_default ? " by default" : ""),
       c.wait_for_all_standbys ? "all" : "none",
       c.commit_interval.count() / 1'000'000,
       c.drift_ppm_max,

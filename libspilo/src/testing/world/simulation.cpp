@@ -265,7 +265,7 @@ ha::Identity Simulation::identity(std::size_t host) const {
     id.bootstrap_dcs.set("primary_start_timeout", whole_seconds(options_.primary_start_timeout));
   id.bootstrap_dcs.set("failsafe_mode", options_.failsafe);
   id.bootstrap_dcs.set("check_timeline", options_.check_timeline);
-  if (!options_.synchronous_mode.empty()) {
+  if (!options_.synchronous_mode.empty() && !options_.mode_is_default) {
     id.bootstrap_dcs.set("synchronous_mode", options_.synchronous_mode);
     id.bootstrap_dcs.set("synchronous_mode_strict", options_.synchronous_mode_strict);
     id.bootstrap_dcs.set("synchronous_node_count", std::int64_t{options_.synchronous_node_count});

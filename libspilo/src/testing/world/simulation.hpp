@@ -65,6 +65,9 @@ class Simulation {
     // configuration has no primary_start_timeout. See also update_agent().
     std::vector<bool> sets_defaults = {};
     bool watch_has_values = false;  // as SimDcs::Options::watch_has_values
+    // True: the first configuration has no synchronous mode, and the agents set their defaults.
+    // `synchronous_mode` then only tells the checkers what to expect.
+    bool mode_is_default = false;
   };
 
   explicit Simulation(Options options);
