@@ -16,7 +16,8 @@ scenario_upgrade_kept() {
   set_config '{"member_slots_ttl": 1}'
   writer_stop
   sql "$OLD" "select from pg_create_logical_replication_slot('copied', 'test_decoding')"
-  need "the slot is copied" soon gives 1 count_slots "$OTHER" "slot_name = 'copied' and not temporary"
+  need "the slot is copied" \
+    soon gives 1 count_slots "$OTHER" "slot_name = 'copied' and not temporary"
   upgrade_succeeds --keep "$OTHER" --force
   need "list shows the choice" soon is_kept "$OTHER"
   check "doctor shows it" doctor_names upgrade-open
