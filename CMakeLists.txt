@@ -48,9 +48,14 @@ if(PROJECT_IS_TOP_LEVEL)
   set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
   find_program(CCACHE ccache)
   if(CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
-    # Let ccache share compiled objects between checkouts in different directories.
+    set(ccache_options "")
+    if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+      set(ccache_options CCACHE_COMPILERTYPE=gcc)
+    endif()
+    # Let ccache share compiled objects between checkouts in different directories. It shares a precompiled header only if it knows that the
+    # compiler is GCC, which the name `c++` does not tell.
     set(CMAKE_CXX_COMPILER_LAUNCHER
-      ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1
+      ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 ${ccache_options}
       CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
   endif()
 endif()
