@@ -159,7 +159,8 @@ if [ "$quick" = 0 ]; then
   set -m  # starts the builds in a separate process group, which is ended with this script
   {
     renice -n 19 -p "$BASHPID" >/dev/null
-    configure asan && build asan sanitized_tests && configure tsan && build tsan threaded_tests && tests/tidy/clang_tidy.py . build
+    configure asan && build asan sanitized_tests && tests/tidy/clang_tidy.py . build &&
+      { [ "$level" = full ] || { configure tsan && build tsan threaded_tests; }; }
   } >build/sanitizers.log 2>&1 &
   sanitizers=$!
   set +m
@@ -169,7 +170,7 @@ stage "tests: $count in the default build"
 run_tests build -j $((jobs + 2)) "${selected[@]}"
 
 if [ "$quick" = 0 ]; then
-  stage "build: clang with AddressSanitizer and UBSan, and with ThreadSanitizer; clang-tidy"
+  stage "build: clang with AddressSanitizer and UBSan; clang-tidy; with --long also ThreadSanitizer"
   began=$SECONDS
   renice -n 0 -g "$sanitizers" >/dev/null 2>&1 || true  # only root may raise the priority; otherwise the build continues slowly
   wait "$sanitizers" || {
@@ -182,9 +183,11 @@ if [ "$quick" = 0 ]; then
   left_out=long
   [ "$level" = full ] || left_out=soak
   run_tests build-asan -j $((jobs + 2)) -L sanitized -LE "^$left_out\$"
-  # The supervisor has no locks. ThreadSanitizer checks that no other thread uses it.
-  stage "tests: ThreadSanitizer, the supervisor and its simulator"
-  run_tests build-tsan -j "$jobs" -L threaded
+  if [ "$level" = long ]; then
+    # The supervisor has no locks. ThreadSanitizer checks that no other thread uses it.
+    stage "tests: ThreadSanitizer, the supervisor and its simulator"
+    run_tests build-tsan -j "$jobs" -L threaded
+  fi
   [[ $from_scratch = 0 || $level != long ]] || journal_stage sanitizers $((SECONDS - began))
 fi
 if [ "$level" = long ]; then

@@ -24,7 +24,7 @@ if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
   # Its containers have a high CPU weight, and would starve a cluster of Kubernetes.
   set_tests_properties(appliance_readme PROPERTIES RESOURCE_LOCK containers)
   set_tests_properties(appliance_build PROPERTIES FIXTURES_REQUIRED appliance FIXTURES_SETUP appliance_built)
-  spilo_long(appliance_update appliance_major_upgrade appliance_volumes)
+  spilo_long(appliance_build appliance_readme appliance_update appliance_major_upgrade appliance_volumes)
   spilo_soak(appliance_demo)
   set_tests_properties(appliance_major_upgrade PROPERTIES RESOURCE_LOCK micromamba)
 endif()

@@ -9,7 +9,9 @@ if(NOT SPILO_SANITIZE)
     set_tests_properties(packaging_${step} PROPERTIES LABELS Packaging TIMEOUT 900 RESOURCE_LOCK computing COST 40)
   endforeach()
   set_tests_properties(packaging_fetch_from_git PROPERTIES TIMEOUT 1800 COST 300)
-  spilo_long(packaging_election_only_files packaging_election_only_stores)
+  # Each of these compiles the library again.
+  spilo_long(packaging_election_only packaging_election_only_files packaging_election_only_stores packaging_fetch_content
+    packaging_shared packaging_plain)
   spilo_soak(packaging_fetch_from_git)
   if(SPILO_BUILD_PROGRAMS)
     foreach(test IN ITEMS packaging_debian packaging_debian_library)
