@@ -143,6 +143,9 @@ std::string Journal::metrics(std::vector<Pooler>& poolers,
   out.begin("interrupted_requests_total", "Requests that have lost their server, by outcome.");
   for (std::size_t outcome = 0; outcome < counts.interrupted.size(); ++outcome)
     out.add("outcome", counts.outcome_labels.at(outcome), counts.interrupted.at(outcome));
+  out.begin("replays_total", "Open transactions that have lost their server, by outcome.");
+  for (std::size_t outcome = 0; outcome < counts.replays.size(); ++outcome)
+    out.add("outcome", proxy::replay_texts.at(outcome).label, counts.replays.at(outcome));
   out.begin("sessions_closed_total", "Sessions that the router has closed instead of moving them.");
   for (std::size_t reason = 0; reason < counts.closed.size(); ++reason)
     out.add("reason", proxy::reason_texts.at(reason).label, counts.closed.at(reason));

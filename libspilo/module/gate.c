@@ -202,7 +202,7 @@ static void begin_statement(bool can_write) {
   // The agent's regular questions remove a note whose commits are confirmed by now.
   if (internal) has_unconfirmed_commits();
   await_upstream();
-  if (is_gated()) await_lease(THROW);
+  await_gate();
 }
 
 // A simple query commits before its CommandComplete. This is the last moment for a cancel request,
@@ -222,6 +222,10 @@ void gate_before_utility(Node* statement) {
     writes = writes || ((const TransactionStmt*)statement)->gid != NULL;
   else if (is_gated() || (serves_client() && RecoveryInProgress()))
     begin_statement(GetCommandLogLevel(statement) <= LOGSTMT_MOD);
+}
+
+void await_gate(void) {
+  if (is_gated()) await_lease(THROW);
 }
 
 bool is_internal(void) {

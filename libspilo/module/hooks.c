@@ -129,6 +129,7 @@ static void on_start(QueryDesc* query, int flags) {
   rivals_on_statement();
   gate_before_query(query);
   resume_cancel();
+  if (!is_replaying()) rivals_before_query(query);
   if (session_reports != 0) session_before_query(query);
   (previous.start ? previous.start : standard_ExecutorStart)(query, flags);
 }

@@ -10,17 +10,20 @@
 #include "storage/pmsignal.h"
 
 #define LAST_WORD_MESSAGE '!'
-#define CRASH_OF_ANOTHER 'c'
-#define POSSIBLE_CRASH_OF_OWN_WORKER 'w'
-#define SHUTDOWN 's'
+// The router of 0.5.0 reads only the first letter.
+#define CRASH_OF_ANOTHER "c"
+#define END_OF_POSTMASTER "cp"
+#define POSSIBLE_CRASH_OF_OWN_WORKER "w"
+#define SHUTDOWN "sr"
+#define TERMINATION "s"
 
 static struct sigaction previous_quit, previous_terminate;
 static volatile sig_atomic_t shuts_down, has_spoken;
 
-static void say(char word) {
+static void say(const char* word) {
   if (has_spoken) return;
   has_spoken = true;
-  send_message(LAST_WORD_MESSAGE, &word, 1);
+  send_message(LAST_WORD_MESSAGE, word, strlen(word));
   pq_flush_if_writable();
 }
 
@@ -47,9 +50,9 @@ static bool leaves_in_order(void) {
 void say_last_word(void) {
   if (has_spoken) return;
   if (shuts_down || are_rivals_stopped())
-    say(leaves_in_order() ? SHUTDOWN : CRASH_OF_ANOTHER);
+    say(!leaves_in_order() ? CRASH_OF_ANOTHER : stop_terminates_work() ? TERMINATION : SHUTDOWN);
   else if (!PostmasterIsAliveInternal())
-    say(CRASH_OF_ANOTHER);
+    say(END_OF_POSTMASTER);
 }
 
 static void on_exit_of_process(int code, Datum unused) {

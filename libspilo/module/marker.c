@@ -95,9 +95,11 @@ static XLogRecPtr write_marker(MarkerKind kind, TransactionId xid, uint8 proof) 
   return end;
 }
 
-// Returns false if the session writes no markers. Its router then knows that it may have effects.
+// Each effect passes here first. Returns false if the session writes no markers. Its router then knows
+// that it may have effects.
 static bool writes_markers(void) {
   if (IsParallelWorker() || proc_exit_inprogress || marker.request == 0) return false;
+  forbid_replay();
   announce_effects(false);
   return session_reports != REPORTS_FOR_READS && !RecoveryInProgress();
 }

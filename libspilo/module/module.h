@@ -128,6 +128,8 @@ extern bool has_begun_write(void);
 extern bool secure_like_commit(XLogRecPtr end, Interrupts interrupts, int64 limit);
 // Returns whether the message may leave. It waits until that is known.
 extern bool gate_admits(char type, const char* body, size_t length);
+// Waits until this server may answer the session.
+extern void await_gate(void);
 extern void gate_before_query(const QueryDesc* query);
 extern void gate_before_utility(Node* statement);
 extern void gate_on_transaction(XactEvent event);
@@ -145,9 +147,15 @@ extern void rivals_on_transaction(XactEvent event);
 // A restore asks these two after it has taken its locks and channels.
 extern bool has_lock_had_rival(void);
 extern bool has_database_had_notification(void);
+// Call this before each query but those of a replay.
+extern void rivals_before_query(const QueryDesc* query);
+// Whether a session may have written or locked a row of this database since the promotion or start.
+extern bool has_database_had_work(void);
 // In a shutdown: from now on, a commit or an advisory lock ends its session.
 extern void stop_rivals(void);
 extern bool are_rivals_stopped(void);
+// Whether the agent has said that the next stop is meant to terminate the running work.
+extern bool stop_terminates_work(void);
 // Call this after stop_rivals(). Returns false if an open transaction may still notify.
 extern bool deliver_last_notifications(void);
 

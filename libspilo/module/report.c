@@ -16,6 +16,8 @@
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "session.h"
+#include "storage/ipc.h"
+#include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
@@ -29,7 +31,7 @@
 // What the router has from this connection.
 static struct {
   uint32 count;
-  char risks, modes;
+  char risks, modes, replay_facts;
   int length_of_defaults;  // without the origin
   XLogRecPtr position;
   struct {
@@ -146,9 +148,16 @@ static bool has_new_risks(void) {
   return this_connection.risks != reported.risks || this_connection.modes != reported.modes;
 }
 
+static bool has_news(void) {
+  return has_new_risks() || this_connection.replay_facts != reported.replay_facts ||
+         statements_have_changed();
+}
+
 static void send_report(StringInfo report) {
-  const char risks[] = {this_connection.risks, this_connection.modes};
-  if (has_new_risks()) put_entry(report, PART_RISKS, 0, risks, sizeof risks);
+  const char risks[] = {this_connection.risks, this_connection.modes, this_connection.replay_facts};
+  if (has_new_risks() || this_connection.replay_facts != reported.replay_facts)
+    put_entry(report, PART_RISKS, 0, risks, sizeof risks);
+  reported.replay_facts = this_connection.replay_facts;
   reported.risks = this_connection.risks;
   reported.modes = this_connection.modes;
   report_statements(report);
@@ -178,10 +187,12 @@ static void report_in_request(void) {
 // Waits until the router's machine has the report: the effect could otherwise outlast it.
 void announce_effects(bool marker_can_be_lost) {
   int unacknowledged;
-  if (this_connection.risks & HAS_EFFECTS ||
-      !(this_connection.risks & UNMARKED || marker_can_be_lost))
-    return;
-  this_connection.risks |= HAS_EFFECTS;
+  const bool is_hidden = !(this_connection.risks & HAS_EFFECTS) &&
+                         (this_connection.risks & UNMARKED || marker_can_be_lost);
+  this_request.has_effects = true;
+  if (!is_hidden && !(this_connection.replay_facts & QUIET)) return;
+  if (is_hidden) this_connection.risks |= HAS_EFFECTS;
+  this_connection.replay_facts &= ~QUIET;
   report_in_request();
   pq_flush();
   HOLD_CANCEL_INTERRUPTS();
@@ -193,6 +204,17 @@ void announce_effects(bool marker_can_be_lost) {
   }
   RESUME_CANCEL_INTERRUPTS();
   CHECK_FOR_INTERRUPTS();
+}
+
+// A later write of this request pays for the announcement with a wait in announce_effects().
+void announce_long_read(void) {
+  if (this_connection.replay_facts & QUIET || this_connection.risks & UNMARKED ||
+      this_request.has_effects || has_begun_write() || !this_connection.is_logged_in ||
+      whereToSendOutput != DestRemote || proc_exit_inprogress)
+    return;
+  this_connection.replay_facts |= QUIET;
+  report_in_request();
+  pq_flush();
 }
 
 uint32 report_committing_state(void) {
@@ -225,7 +247,7 @@ uint32 report_committing_state(void) {
 uint32 report_before_message(void) {
   // The router can send a Parse or a Close again, so it needs no report of them for a verdict.
   const bool is_needed = has_new_risks() || this_request.has_prepared_in_sql;
-  if (!has_new_risks() && !statements_have_changed() && !this_request.has_new_snapshot) return 0;
+  if (!has_news() && !this_request.has_new_snapshot) return 0;
   report_in_request();
   this_request.has_prepared_in_sql = false;
   return is_needed ? reported.count : 0;
@@ -268,7 +290,7 @@ void report_at_end_of_request(bool is_idle) {
       looks || this_connection.risks & UNMARKED || position != reported.position;
   const bool with_origin =
       is_idle && (this_transaction.has_new_defaults || this_transaction.has_new_values);
-  if (!with_position && !with_origin && !has_new_risks() && !statements_have_changed()) return;
+  if (!with_position && !with_origin && !has_news()) return;
 
   // No request is open that could take an error, and the router must not miss a report.
   ExitOnAnyError = true;

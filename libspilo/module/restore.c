@@ -102,6 +102,8 @@ static bool restore(StringInfo in) {
       restore_statement(&value);
     } else if (part == PART_VERDICT) {
       give_verdict(&value);
+    } else if (part == PART_REPLAY) {
+      expect_replay(&value);
     } else {
       elog(ERROR, "the session's state has a part of the unknown kind %d", part);
     }

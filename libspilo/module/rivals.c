@@ -2,7 +2,8 @@
 // client that no router holds back: a direct connection, a job of pg_cron, or a subscription.
 //
 // A primary notes which databases have had a notification, and which locks were asked for. A restore
-// fails if it finds its own among them. In a shutdown, no rival goes on once such a session leaves.
+// fails if it finds its own among them, and a replay with row locks if its database has had any work.
+// In a shutdown, no rival goes on once such a session leaves.
 #include "module.h"
 
 #include "access/xlog.h"
@@ -17,12 +18,13 @@
 #include "storage/procarray.h"
 #include "storage/shmem.h"
 #include "utils/fmgrprotos.h"
+#include "utils/guc.h"
 
 #define WORDS 2048
 #define LONGEST_LAST_WAIT INT64CONST(1000000000)
 
 static struct Rivals {
-  volatile bool server_stops;
+  volatile bool server_stops, terminates_work;
   // A bit for each hash value. A collision closes a session without need.
   pg_atomic_uint32 uses[WORDS];
 }* rivals;
@@ -147,7 +149,27 @@ bool deliver_last_notifications(void) {
   return true;
 }
 
+// ---- row locks
+
+static void note_work(void) {
+  static bool is_noted;
+  if (is_noted || RecoveryInProgress()) return;
+  const LOCKTAG own = queue_lock(MyDatabaseId);
+  note_use(&own, RowExclusiveLock);
+  is_noted = true;
+}
+
+bool has_database_had_work(void) {
+  const LOCKTAG own = queue_lock(MyDatabaseId);
+  return was_used(&own, RowExclusiveLock);
+}
+
 // ---- the steps of hooks
+
+void rivals_before_query(const QueryDesc* query) {
+  const PlannedStmt* plan = query->plannedstmt;
+  if (query->operation != CMD_SELECT || plan->hasModifyingCTE || plan->rowMarks != NIL) note_work();
+}
 
 void stop_rivals(void) {
   rivals->server_stops = true;
@@ -158,6 +180,10 @@ bool are_rivals_stopped(void) {
   return rivals->server_stops;
 }
 
+bool stop_terminates_work(void) {
+  return rivals->terminates_work;
+}
+
 void rivals_on_statement(void) {
   has_statement = true;
 }
@@ -166,6 +192,10 @@ void rivals_on_statement(void) {
 void rivals_on_transaction(XactEvent event) {
   const bool has_id = GetTopTransactionIdIfAny() != InvalidTransactionId;
   if (event == XACT_EVENT_PRE_COMMIT && (has_statement || has_id)) end_if_server_stops();
+  // A subscription or a command such as TRUNCATE changes rows without a query.
+  if (event == XACT_EVENT_PRE_COMMIT && has_id && !is_internal() &&
+      MyBackendType != B_AUTOVAC_WORKER)
+    note_work();
   if (event == XACT_EVENT_COMMIT && has_id) note_notifications();
   if (ends_transaction(event)) has_statement = false;
 }
@@ -174,10 +204,25 @@ void attach_rivals(void) {
   bool found;
   rivals = ShmemInitStruct("spilo rivals", sizeof *rivals, &found);
   if (found) return;
-  rivals->server_stops = false;
+  rivals->server_stops = rivals->terminates_work = false;
   for (int at = 0; at < WORDS; at++) pg_atomic_init_u32(&rivals->uses[at], 0);
 }
 
+static void on_terminate_work(bool value, void* unused) {
+  if (value && rivals != NULL) rivals->terminates_work = true;
+}
+
 void rivals_init(void) {
+  static bool terminate_work;
+  DefineCustomBoolVariable("spilo.terminate_work",
+                           "Keeps the routers from repeating the work that the next stop ends.",
+                           NULL,
+                           &terminate_work,
+                           false,
+                           PGC_SUSET,
+                           GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE | GUC_NO_SHOW_ALL,
+                           NULL,
+                           on_terminate_work,
+                           NULL);
   LOCK_FUNCTIONS(INSTALL_WRAPPER)
 }

@@ -14,6 +14,8 @@
 #include "tcop/utility.h"
 #include "utils/guc.h"
 
+#define COST_OF_LONG_READ 10000  // in the planner's units; about a tenth of a second
+
 static bool is_two_phase;  // the last utility statement
 
 // These commands reach a file, a program or another server.
@@ -58,6 +60,7 @@ static void examine_utility(Node* statement) {
   if (IsA(statement, NotifyStmt)) note_notify();
   if (acts_outside(statement)) mark_outside_action(OUTSIDE_WORK);
   examine_tables_of_command(statement);
+  examine_command_for_replay(statement);
   if (!IsA(statement, DoStmt)) return;
   foreach (cell, ((DoStmt*)statement)->args)
     if (strcmp(lfirst_node(DefElem, cell)->defname, "language") == 0)
@@ -87,6 +90,8 @@ void session_before_query(const QueryDesc* query) {
   note_snapshot();
   mark_statement();
   examine_planned_tables(query->plannedstmt);
+  examine_plan_for_replay(query->plannedstmt);
+  if (query->plannedstmt->planTree->total_cost >= COST_OF_LONG_READ) announce_long_read();
 }
 
 void session_after_query(const QueryDesc* query) {
@@ -177,6 +182,7 @@ bool session_admits(char type, const char* body, size_t length) {
     say_last_word();
 
   const bool is_replaced = replaces_message_of_loss(type, body, length);
+  if (type != 'D' && type != 'd' && type != 'E' && type != 'N') replay_before_message(type);
   if (type == 'Z')
     finish_request();
   else if (type != 'E' && type != 'N')
@@ -204,6 +210,7 @@ void session_init(void) {
                           NULL,
                           NULL);
   settings_init();
+  replay_init();
   functions_init();
   extensions_init();
   sequence_values_init();

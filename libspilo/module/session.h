@@ -22,6 +22,7 @@ typedef enum {
   PART_RISKS,
   PART_COMMITTING,  // the settings after the commit that follows
   PART_VERDICT,     // in a restore, the question
+  PART_REPLAY,      // only in a restore
 } Part;
 
 #define REPORTS_FOR_READS 2  // a value of spilo.reports
@@ -59,6 +60,14 @@ enum {
   ACTED_OUTSIDE = 16,  // its open transaction has acted outside in an earlier request
 };
 
+// What the router needs to know before it sends a request of the session again.
+enum {
+  KNOWS_REPLAY = 1,  // the module of 0.5.0 does not
+  NO_REPLAY = 2,
+  ROW_LOCKS = 4,  // the open transaction has used FOR UPDATE or its like
+  QUIET = 8,      // the present request has no marker, and the router will hear of one first
+};
+
 // How a transaction acts outside itself.
 typedef enum { OUTSIDE_NOTHING, OUTSIDE_SIGNAL, OUTSIDE_WORK } Outside;
 
@@ -71,7 +80,7 @@ typedef struct {
   char pinned_detail[NAMEDATALEN];
   bool has_changed_run;  // the session has logged in on another run of a server
   bool has_listened, has_locked, has_held_cursor, has_temporary_objects, knows_foreign_wrapper;
-  char risks;
+  char risks, replay_facts;
   char modes;             // of the last transaction that was open at a ReadyForQuery
   XLogRecPtr own_commit;  // invalid once it is acknowledged
   XLogRecPtr last_commit;
@@ -84,6 +93,7 @@ typedef struct {
   bool restores_listener;  // from another run
   bool has_unreported_commit;
   bool sends_committing;  // a report has had PART_COMMITTING
+  char replay_facts;
 } SessionTransaction;
 
 // This state lasts until the next ReadyForQuery.
@@ -91,6 +101,7 @@ typedef struct {
   bool has_prepared_in_sql;
   bool has_own_transaction;  // the report has opened one
   bool has_new_snapshot;     // in a read session, since the last report
+  bool has_effects, expects_replay;
   char restore_outcome;
   StringInfo verdict;
 } SessionRequest;
@@ -160,10 +171,23 @@ extern void restore_statement(StringInfo in);
 // report.c
 // Tells the router that the session has effects, unless a marker will.
 extern void announce_effects(bool marker_can_be_lost);
+// Call this for a statement that may run for long. Its verdict then needs no WAL.
+extern void announce_long_read(void);
 // These two return the number of reports that the router needs before the next commit, or 0.
 extern uint32 report_committing_state(void);
 extern uint32 report_before_message(void);
 extern void report_at_end_of_request(bool is_idle);
+
+// replay.c
+extern void replay_init(void);
+// The requests after this restore are a replay.
+extern void expect_replay(StringInfo in);
+extern bool is_replaying(void);
+// Call this before an action that no replay may repeat. It ends a session that is replaying.
+extern void forbid_replay(void);
+extern void examine_command_for_replay(const Node* statement);
+extern void examine_plan_for_replay(const PlannedStmt* plan);
+extern void replay_before_message(char type);
 
 // marker.c
 extern void note_answer(char type, const char* body, size_t length);

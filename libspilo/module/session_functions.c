@@ -23,7 +23,9 @@ enum {
   BINDS_TO_SERVER,
   NOTIFIES,
   SIGNALS,
-  ACTS_OUTSIDE
+  ACTS_OUTSIDE,
+  FORBIDS_REPLAY,
+  SLEEPS
 };
 
 // The beginnings of names in C.
@@ -57,6 +59,12 @@ static const struct {
     {"pg_replication_slot_advance", ACTS_OUTSIDE},
     {"pg_stop_backup", ACTS_OUTSIDE},
     {"pg_terminate_backend", SIGNALS},
+    {"pg_advisory_xact_lock", FORBIDS_REPLAY},
+    {"pg_try_advisory_xact_lock", FORBIDS_REPLAY},
+    {"pg_export_snapshot", FORBIDS_REPLAY},
+    // A replay would set the sequence back behind the values that others have taken since.
+    {"setval", FORBIDS_REPLAY},
+    {"pg_sleep", SLEEPS},
 };
 
 static char effects[FirstNormalObjectId];
@@ -71,6 +79,9 @@ static char effect_of(const char* symbol) {
 
 static void note_effect(char effect, Oid function) {
   if (effect == HARMLESS) return;
+  if (effect == FORBIDS_REPLAY || effect == TAKES_LOCK) forbid_replay();
+  if (effect == SLEEPS) announce_long_read();
+  if (effect == FORBIDS_REPLAY || effect == SLEEPS) return;
   this_transaction.is_dirty = true;
   if (effect == SETS) this_transaction.has_set = true;
   if (effect == TAKES_LOCK) {

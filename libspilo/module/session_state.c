@@ -5,7 +5,7 @@
 #include "session.h"
 
 int session_reports;
-SessionConnection this_connection = {.may_restore = true};
+SessionConnection this_connection = {.may_restore = true, .replay_facts = KNOWS_REPLAY};
 SessionTransaction this_transaction = {.is_dirty = true, .has_new_defaults = true};
 SessionRequest this_request;
 

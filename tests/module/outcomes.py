@@ -5,12 +5,12 @@ import signal
 import struct
 import time
 
-from reporting_session import COMMITTING, POSITION, RISKS, SERVER, SETTINGS, VERDICT
+from reporting_session import COMMITTING, POSITION, REPLAY, RISKS, SERVER, SETTINGS, VERDICT
 from reporting_session import Session, prepared, restore_request
 
 # isort: split
 from protocol_client import FLUSH, SYNC, Closed, execute, parse, query
-from session_states import Request, expect
+from session_states import Request, expect, outcome
 
 UNSETTLED, UNCONFIRMED, UNMARKED, HAS_EFFECTS, ACTED_OUTSIDE = 1, 2, 4, 8, 16
 
@@ -157,6 +157,47 @@ def risks_are_reported() -> None:
     expect(risks(insert, "SELECT 1", reports="2"), UNMARKED | HAS_EFFECTS)
 
 
+def replays_have_no_effects() -> None:
+    no_replay, row_locks, quiet = 2, 4, 8
+    insert, count = "INSERT INTO marks VALUES (1)", "SELECT count(*) FROM marks"
+    forbidden = [
+        "LOCK marks",
+        "SELECT pg_try_advisory_xact_lock(1)",
+        "SELECT pg_export_snapshot()",
+        "CREATE TEMP TABLE t () ON COMMIT DROP",
+        "TABLE job",
+        f"{insert}; COMMIT AND CHAIN",
+        f"{insert}; PREPARE TRANSACTION 'never'",
+    ]
+    facts = dict.fromkeys([*forbidden[:-1], "SET spilo.replay = off"], no_replay) | {insert: 0}
+    facts |= {"TABLE marks FOR KEY SHARE": row_locks, "SET TRANSACTION READ ONLY": quiet}
+    for request, wanted in facts.items():
+        session = prepared(["BEGIN", request])
+        expect(session.parts[RISKS, 0][2], 1 | wanted, request)
+        session.ask("ROLLBACK")
+        expect(session.parts[RISKS, 0][2], 1, request)
+        session.close()
+
+    def replay(batches: int, executes: int, *requests: Request) -> str:
+        session = Session()
+        session.close()
+        expect(
+            session.restore(session.parts | {(REPLAY, 0): struct.pack("!ii", batches, executes)}),
+            "",
+        )
+        return [outcome(lambda: session.ask(request)) for request in requests][-1][:5]
+
+    before = (observer := Session()).ask(count)
+    # This database has had other work.
+    for request in *forbidden, "TABLE marks FOR UPDATE":
+        expect(replay(2, 0, "BEGIN", request), "40001", request)
+    batch = run("BEGIN") + run(insert) + run("COMMIT")
+    expect(replay(0, 3, batch), "40001")
+    expect(observer.ask(count), before)
+    expect((replay(2, 0, "BEGIN", insert, "COMMIT"), replay(0, 2, batch)), ("", ""))
+    expect(observer.ask(count), str(int(before) + 2))
+
+
 def lost_transactions_never_commit() -> None:
     begin = run("BEGIN /* spilo: lost */")
     cases: list[tuple[list[Request], list[str]]] = [
@@ -214,6 +255,7 @@ for check in (
     markers_tell_the_outcome,
     settings_are_reported_before_their_commit,
     risks_are_reported,
+    replays_have_no_effects,
     lost_transactions_never_commit,
     positions_are_ends_of_records,
     unconfirmed_commits_get_no_tag,

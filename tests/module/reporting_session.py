@@ -10,7 +10,7 @@ from session_states import Request, expect  # noqa: E402
 
 PORT = int(sys.argv[1]) if sys.argv[1].isdigit() else 0  # or the program sets it
 POSITION, LOCKS, DEFAULTS, SETTINGS, CHANNELS, PARSED, PREPARED = range(1, 8)
-SERVER, OBSTACLE, RESTORED, RISKS, COMMITTING, VERDICT = range(8, 14)
+SERVER, OBSTACLE, RESTORED, RISKS, COMMITTING, VERDICT, REPLAY = range(8, 15)
 Parts = dict[tuple[int, int], bytes]
 
 
@@ -22,7 +22,7 @@ def restore_request(parts: Parts) -> bytes:
     entries = b"".join(
         struct.pack("!Bqi", *key, len(value)) + value
         for key, value in sorted(parts.items())
-        if key[0] < SERVER or key[0] == VERDICT
+        if key[0] < SERVER or key[0] >= VERDICT
     )
     return parse("", "--spilo restore 1 " + entries.hex())
 

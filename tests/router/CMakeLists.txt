@@ -2,7 +2,7 @@ if(NOT SPILO_BUILD_PROGRAMS)
   return()
 endif()
 spilo_test(router_tests SOURCES routing_test.cpp router_settings_test.cpp proxy_test.cpp verdict_test.cpp
-  stream_test.cpp
+  stream_test.cpp replay_test.cpp
   LIBS spilo_router_proxy spilo::core LABELS unit)
 
 function(spilo_router_story name)

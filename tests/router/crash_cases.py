@@ -62,6 +62,7 @@ def block(*statements: str) -> str:
 
 
 OPEN: list[Request] = ["BEGIN", add(1), "SAVEPOINT s"]
+LOST = [*OPEN, "SELECT random()"]  # its replay gives another answer
 PREPARE, COMMIT_PREPARED = f"PREPARE TRANSACTION '{OWNER}'", f"COMMIT PREPARED '{OWNER}'"
 PREPARED: list[Request] = ["BEGIN", add(1), PREPARE]
 RANDOM_ROW = add("(random() * 1e9)::int") + " RETURNING n"
@@ -72,6 +73,7 @@ TWO_COMMITS_ANSWER = f"BEGIN,{ADDED},COMMIT,{ADDED},I"
 COPY, COPY_END = query("COPY marks (n) FROM STDIN"), message("d", b"2\n") + message("c")
 COPY_BEGUN = COPY + message("d", b"1\n"), "G"
 PAUSE = "SELECT pause(1)"
+BLOCKER = "pg_stat_activity WHERE application_name = 'blocker'"
 MAKE_TABLE = f"CREATE TABLE made.{OWNER} ()"
 MAKE_INDEX = f"CREATE INDEX CONCURRENTLY {OWNER} ON made.{{}} (n)"
 
@@ -83,20 +85,19 @@ def idle_sessions() -> list[Case]:
     failed_commit = "40001,[IE]"
     return [
         Case(At.LATER, [add(2)], {f"{ADDED},I": "1 2"}, [add(1)]),
-        Case(At.LATER, [add(2)], {FAILED: ""}, OPEN),
-        Case(At.LATER, ["COMMIT"], {failed_commit: ""}, OPEN),
-        Case(At.LATER, ["ROLLBACK"], {"ROLLBACK,I|40001,[IE]": ""}, OPEN),
-        Case(At.LATER, [PREPARE], {failed_commit: ""}, OPEN),
-        Case(At.LATER, ["SELECT 1"], {FAILED: ""}, ["BEGIN ISOLATION LEVEL SERIALIZABLE"]),
+        Case(At.LATER, [add(2)], {FAILED: ""}, LOST),
+        Case(At.LATER, ["COMMIT"], {failed_commit: ""}, LOST),
+        Case(At.LATER, ["ROLLBACK"], {"ROLLBACK,I|40001,[IE]": ""}, LOST),
+        Case(At.LATER, [PREPARE], {failed_commit: ""}, LOST),
         # PDO hides the error of its DEALLOCATE, and takes the tag ROLLBACK for a success.
-        Case(At.LATER, ["DEALLOCATE none", "COMMIT"], {f"{FAILED},{failed_commit}": ""}, OPEN),
-        Case(At.LATER, [add(2)], {FAILED: ""}, ["BEGIN", add("change(1)")]),
+        Case(At.LATER, ["DEALLOCATE none", "COMMIT"], {f"{FAILED},{failed_commit}": ""}, LOST),
+        Case(At.LATER, [add(2)], {FAILED: ""}, [*LOST, add("change(1)")]),
         # A rollback keeps a prepared statement.
         Case(
             At.LATER,
             [add(2)],
             {FAILED: ""},
-            ["BEGIN", parse("late", "SELECT 7")],
+            [*LOST, parse("late", "SELECT 7")],
             then=(execute("late"), "7"),
         ),
         # The client has the tag, but only the Sync commits.
@@ -106,7 +107,7 @@ def idle_sessions() -> list[Case]:
             At.LATER,
             ["ROLLBACK AND CHAIN; SHOW transaction_isolation; SHOW transaction_read_only; END"],
             {"ROLLBACK,T,repeatable read,SHOW,T,on,SHOW,COMMIT,I": ""},
-            ["BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"],
+            ["BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY", "SELECT random()"],
         ),
         Case(
             At.LATER,
@@ -131,6 +132,57 @@ def idle_sessions() -> list[Case]:
     ]
 
 
+def open_transactions() -> list[Case]:
+    def replayed(requests: list[Request], answer: str, effects: str, *before: Request) -> Case:
+        return Case(At.LATER, [*requests, "COMMIT"], {f"{answer},COMMIT,I": effects}, [*before])
+
+    def lost(*before: Request, effects: str = "") -> Case:
+        return Case(At.LATER, ["COMMIT"], {"40001,I": effects}, [*before], ends=None)
+
+    old = parse("old", "SELECT 5")
+    renamed = execute("old") + message("C", b"Sold\0") + parse("old", "SELECT 6")
+    cursor = "DECLARE c CURSOR FOR SELECT generate_series(1, 3)"
+    # Only the replay commits: the session `blocker` has ended with the first server.
+    commits_later = f"SELECT 1 / (1 - count(*)) FROM {BLOCKER}; {add(2)}; COMMIT; BEGIN"
+    return [
+        replayed([add(2)], f"{ADDED},T", "1 2", *OPEN),
+        replayed(["ROLLBACK TO s"], "ROLLBACK,T", "1", *OPEN, add(2), "SELECT 1 / 0"),
+        replayed(
+            [add(2)], f"{ADDED},T", "1 2", "BEGIN", add("change(1)"), block("RAISE NOTICE ''")
+        ),
+        replayed([execute("old") + SYNC], "2,6,SELECT 1,T", "", old, "BEGIN", renamed),
+        replayed(["FETCH c"], "T,2,FETCH 1,T", "", "BEGIN", cursor, "FETCH c"),
+        replayed(
+            ["SHOW transaction_isolation"],
+            "T,serializable,SHOW,T",
+            "",
+            "BEGIN ISOLATION LEVEL SERIALIZABLE",
+            "COPY (SELECT 1) TO STDOUT",
+        ),
+        Case(
+            At.LATER,
+            [COPY_END, "COMMIT"],
+            {"COPY 2,T,COMMIT,I": "1 2"},
+            ["BEGIN"],
+            begun=COPY_BEGUN,
+        ),
+        Case(
+            At.LATER,
+            [extended(add(1)) + extended("COMMIT") + SYNC],
+            {f"1,2,n,{ADDED},1,2,n,COMMIT,I": "1"},
+            begun=(extended("BEGIN") + FLUSH, "C"),
+        ),
+        lost(*OPEN, "LOCK made.payments IN ROW SHARE MODE"),
+        lost(*OPEN, "SELECT pg_advisory_xact_lock(5)"),
+        lost(*OPEN, "CREATE TEMP TABLE t () ON COMMIT DROP"),
+        lost(*OPEN, "SET LOCAL spilo.replay = off"),
+        lost(*OPEN, "SELECT repeat('x', 1100000)"),
+        lost(*OPEN, "SELECT FROM made.scratch"),
+        lost(*OPEN, "COMMIT AND CHAIN", add(2), effects="1"),
+        lost(*OPEN, commits_later),
+    ]
+
+
 def uncommitted_requests(may_fail: bool) -> list[Case]:
     def repeated(at: At, request: Request, answer: str, effects: str = "1") -> Case:
         return Case(at, [request], {answer: effects} | ({ROLLED_BACK: ""} if may_fail else {}))
@@ -139,6 +191,7 @@ def uncommitted_requests(may_fail: bool) -> list[Case]:
     transaction = {f"BEGIN,{ADDED},T,{ADDED},T,COMMIT,I": "1 2"}
     none_of_it = {"40001,E,(?:40001|25P02),E,40001,[IE]": ""}
     after_rollback = {f"{FAILED},ROLLBACK,I,{ADDED},I": "3"}
+    replayed = {f"{ADDED},T,{ADDED},T,COMMIT,I": "1 2 3"} | (none_of_it if may_fail else {})
     if may_fail:
         pipeline[f"{ADDED},I,{ROLLED_BACK},{ADDED},I"] = "1 3"
         pipeline[f"{ADDED},I,{ROLLED_BACK},{ROLLED_BACK}"] = "1"
@@ -158,9 +211,18 @@ def uncommitted_requests(may_fail: bool) -> list[Case]:
         repeated(At.MUTED, f"{add(1)}; SELECT 1 / 0", "22012,I", ""),
         Case(At.BLOCKED, [add(1), add("pause(2)"), add(3)], pipeline),
         Case(At.BLOCKED, [f"BEGIN; {add('pause(1)')}", add(2), "COMMIT"], transaction),
-        Case(At.BLOCKED, [add("pause(2)")], {FAILED: ""}, OPEN),
-        Case(At.BLOCKED, [add("pause(2)"), add(3), "COMMIT"], none_of_it, OPEN),
-        Case(At.BLOCKED, [add("pause(2)"), "ROLLBACK", add(3)], after_rollback, OPEN),
+        Case(At.BLOCKED, [add("pause(2)"), add(3), "COMMIT"], replayed, OPEN),
+        Case(At.BLOCKED, [add("pause(2)")], {FAILED: ""}, LOST),
+        Case(At.BLOCKED, [add("pause(2)"), add(3), "COMMIT"], none_of_it, LOST),
+        Case(At.BLOCKED, [add("pause(2)"), "ROLLBACK", add(3)], after_rollback, LOST),
+        Case(At.BLOCKED, [add("pause(2)")], {"(?:57014|40001),E": ""}, OPEN, cancelled=True),
+        Case(
+            At.BLOCKED,
+            [long_result, "COMMIT"],
+            {"T,(?:x+,){200}SELECT 200,T,COMMIT,I": "1"}
+            | ({f"{FAILED},40001,I": ""} if may_fail else {}),
+            OPEN,
+        ),
         Case(At.BLOCKED, [long_result], {ROLLED_BACK + "|T,(?:x+,){200}SELECT 200,I": ""}),
         # The end of the first row is still in the server's buffer.
         Case(At.BLOCKED, [wide_rows], {ROLLED_BACK + "|T,x+,x+,SELECT 2,I": ""}),
@@ -175,7 +237,7 @@ def unsent_commits(may_fail: bool) -> list[Case]:
         outcomes = {answer: effects}
         if before == tuple(PREPARED):
             outcomes[UNKNOWN] = "prepared"
-        elif may_fail or before:
+        elif may_fail:
             outcomes["40001,[IE]"] = ""
         return Case(At.UNSENT, [request], outcomes, [*before])
 
@@ -269,6 +331,6 @@ def partial_requests() -> list[Case]:
 
 def all_cases(machine_is_lost: bool) -> list[Case]:
     """After other crashes, any running request may be the culprit, so none need be repeated."""
-    cases = idle_sessions() + committed_requests() + partial_requests()
+    cases = idle_sessions() + open_transactions() + committed_requests() + partial_requests()
     cases += uncommitted_requests(not machine_is_lost) + unsent_commits(not machine_is_lost)
     return [case for case in cases if machine_is_lost or case.at is not At.MUTED]

@@ -8,7 +8,7 @@ import sys
 from typing import Callable
 
 from crash_cases import ADDED, CLOSED, OPEN, OWNER, ROLLED_BACK, UNKNOWN, At, Case
-from crash_cases import add, all_cases, block
+from crash_cases import PAUSE, TWO_COMMITS, add, all_cases, block
 from protocol_client import FLUSH, Client, Closed, execute, field, parse, query, row
 from session_states import Request, expect, outcome
 from sessions import connect, do, prepared, soon
@@ -223,7 +223,7 @@ def crash_once(play: Callable[[Callable[[], object]], object], *before: Request)
 
     play(crash)
     got = answers(culprit, 1)
-    expect(bool(re.fullmatch(f"{ROLLED_BACK}|{UNKNOWN}", got)), True, got)
+    expect(bool(re.fullmatch(f"40001,[IE]|{UNKNOWN}", got)), True, got)
     expect(int(do("count_crashes")), crashes + 1, "crashes")
     culprit.close()
 
@@ -239,7 +239,8 @@ def crashed_worker() -> None:
     do("create_crash_objects")
     version = int(superuser().ask("SHOW server_version_num"))
     setting = "force_parallel_mode" if version < 160000 else "debug_parallel_query"
-    crash_once(lambda crash: (crash(), do("await_restart")), f"SET {setting} = on")
+    for before in f"SET {setting} = on", f"BEGIN; {add(1)}":
+        crash_once(lambda crash: (crash(), do("await_restart")), before)
 
 
 def sleeping_sessions() -> None:
@@ -251,7 +252,7 @@ def sleeping_sessions() -> None:
         do(f"create_role {name}")
     guests = {name: connect(user=name, password="x") for name in ("by_rule", "by_privilege")}
     case = Case(At.LATER, [add(1)], {f"{ADDED},I": "1"})
-    sessions = [Session(case, number) for number in range(130)]
+    sessions = [Session(case, number) for number in range(150)]
     for session in sessions[:40]:
         session.check_state(changed=False)
     expect(sessions[0].client.ask("SELECT pg_try_advisory_xact_lock(3); NOTIFY news"), "f")
@@ -280,7 +281,8 @@ def lost_replica() -> None:
     first.close()
     cases = [
         Case(At.LATER, ["SELECT 1"], {"T,1,SELECT 1,I": ""}),
-        Case(At.LATER, ["SELECT 1"], {"40001,E": ""}, ["BEGIN", "SELECT 1"]),
+        Case(At.LATER, ["SELECT 1"], {"T,1,SELECT 1,T": ""}, ["BEGIN", "SELECT 1"]),
+        Case(At.LATER, ["SELECT 1"], {"40001,E": ""}, ["BEGIN", "SELECT inet_server_addr()"]),
         Case(At.BLOCKED, [stay.format(replica)], {f"T,1,SELECT 1,I|{ROLLED_BACK}": ""}),
     ]
     sessions: list[Session] = []
@@ -352,17 +354,26 @@ def forced_failover() -> None:
 
 
 def missing_wal() -> None:
-    """The WAL with the marker of a request is gone."""
+    """The WAL with the marker of a request is gone. A long read is known to have none."""
     blocker, observer = begin_round(), superuser()
     half = block(add(1), "COMMIT", add("pause(2)"))
     session = Session(Case(At.BLOCKED, [half], {UNKNOWN: "1"}), 0)
-    session.send()
-    session.await_state(observer, "wait_event_type = 'Lock'")
+    report = "SELECT max(pause(1)) FROM generate_series(1, 100000)"
+    sessions = [
+        session,
+        Session(Case(At.BLOCKED, [report], {"T,1,SELECT 1,I": ""}), 1),
+        Session(Case(At.BLOCKED, [PAUSE], {"T,1,SELECT 1,T": ""}, ["BEGIN READ ONLY"]), 2),
+        Session(Case(At.BLOCKED, [f"SELECT pg_sleep(0); {TWO_COMMITS}"], {UNKNOWN: "1"}), 3),
+    ]
+    for session in sessions:
+        session.prepare()
+        session.send()
+        session.await_state(observer, "wait_event_type = 'Lock'")
     segment = observer.ask("SELECT pg_walfile_name(pg_current_wal_lsn())")
     soon(lambda: do(f"push_out_wal {segment}"), "gone")
     do("strike_leader lose_machine")
     do("revive_leader")
-    judge([session])
+    judge(sessions)
     blocker.close()
 
 

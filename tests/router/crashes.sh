@@ -31,8 +31,9 @@ resume_replay() { # fails on a standby that is already promoted
 }
 
 count_crashes() { cat "$WORK"/n?/data.log | grep -c 'terminated by signal 11' || :; }
-count_interrupted() { # count_interrupted OUTCOME: on both routers
-  local name metric="^spilo_router_interrupted_requests_total{.*outcome=\"$1\""
+count_interrupted() { count_outcomes interrupted_requests_total "$1"; }
+count_outcomes() { # count_outcomes METRIC OUTCOME: on both routers
+  local name metric="^spilo_router_$1{.*outcome=\"$2\""
   for name in 1 2; do ask "$name" /metrics && echo "$HTTP_BODY"; done |
     grep "$metric" | awk '{ sum += $2 } END { print sum + 0 }'
 }
@@ -111,11 +112,15 @@ step_missing_wal() {
 step_seed() { export SEED=$COUNT; }
 kill_postmaster() { kill -9 "$(postmaster "$1")"; }
 kill_checkpointer() { pgrep -P "$(postmaster "$1")" -f checkpointer | xargs kill -9; }
-step_random_crashes() {
-  local -x PGPORT=6434 PQ_DRIVER=$WORK/obey_pq
+under_random_crashes() { # under_random_crashes COMMAND…
+  local -x PGPORT=6434
   local -x NODE_PATH=$node_pg_root/usr/share/nodejs:$node_pg_root/usr/lib/nodejs
-  build_go_driver obey_pq
   configure -s silence_timeout=500ms
-  CLIENTS=random_crashes.py check_sessions all
+  "$@"
   configure -s silence_timeout= -s primary_start_timeout=0
+}
+step_random_crashes() {
+  local -x PQ_DRIVER=$WORK/obey_pq
+  build_go_driver obey_pq
+  CLIENTS=random_crashes.py under_random_crashes check_sessions all
 }

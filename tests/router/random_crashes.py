@@ -1,15 +1,8 @@
 #!/usr/bin/python3
-"""random_crashes.py all COUNT: crashes the primary under six drivers. It is run as sessions.py is.
-
-A driver's program in drivers/ reads one order a line, with tabs between its words. It answers `ok`
-and any value, or the SQLSTATE and the text of an error. It repeats nothing.
-"""
+"""random_crashes.py all COUNT: crashes the primary under six drivers. Run it as sessions.py."""
 import itertools
 import os
-import pathlib
 import random
-import signal
-import subprocess
 import sys
 import threading
 import time
@@ -17,21 +10,14 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from crashes import superuser
+from faults import strike
+from programs import Program
 from protocol_client import Client
-from session_states import expect, outcome
+from session_states import expect
 from sessions import do, soon
 from witnesses import Witnesses
 
-DRIVERS = pathlib.Path(__file__).with_name("drivers")
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-cp", "/usr/share/java/postgresql.jar"]
-PROGRAMS = {
-    "psycopg 3": [f"{DRIVERS}/obey_python.py", "psycopg"],
-    "asyncpg": [f"{DRIVERS}/obey_python.py", "asyncpg"],
-    "pgjdbc": [*JAVA, f"{DRIVERS}/Obey.java"],
-    "pg": ["node", f"{DRIVERS}/obey_pg.js"],
-    "PDO": ["php", f"{DRIVERS}/obey_pdo.php"],
-    "lib/pq": [os.environ["PQ_DRIVER"]],
-}
+DRIVERS = "psycopg 3", "asyncpg", "pgjdbc", "pg", "PDO", "lib/pq"
 ADD = "INSERT INTO marks VALUES (?)"
 MOVE = """UPDATE accounts SET balance = balance + side WHERE side = ? AND owner = '{}'"""
 STATE = "SELECT concat(current_setting('app.owner', true), current_setting('app.tenant', true))"
@@ -109,27 +95,14 @@ class Worker(threading.Thread):
         super().__init__(daemon=True)
         self.driver, self.owner = driver, f"{driver} at {router}:"
         self.chance = random.Random(f"{seed} {self.owner}")
-        self.process = subprocess.Popen(
-            PROGRAMS[driver],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-            env=os.environ | {"PGHOST": f"127.0.0.{router}"},
-        )
+        self.program = Program(driver, router)
+        self.order = self.program.order
         self.busy, self.turn = threading.Event(), threading.Lock()
         self.operations: list[Operation] = []
         self.counts: Counter[str] = Counter()
         self.problems: list[str] = []
         self.tenant = 0
-        self.last_order: Order = ()
         self.start()
-
-    def order(self, *words: object) -> tuple[str, str]:
-        assert self.process.stdin and self.process.stdout
-        self.last_order = words
-        print(*words, sep="\t", file=self.process.stdin, flush=True)
-        code, _, text = self.process.stdout.readline().rstrip("\n").partition(" ")
-        return code, text
 
     def log_in(self) -> None:
         setting = f"SET app.owner = '{self.owner}'; SET app.tenant = {self.tenant}"
@@ -187,7 +160,7 @@ class Worker(threading.Thread):
 
 def await_progress(workers: list[Worker]) -> None:
     marks = [(worker, worker.counts["success"] + 2) for worker in workers]
-    soon(lambda: [(it.owner, it.last_order) for it, n in marks if it.counts["success"] < n], [])
+    soon(lambda: [(it.owner, it.program.last) for it, n in marks if it.counts["success"] < n], [])
 
 
 def effects_since(observer: Client, first: int) -> dict[int, Effects]:
@@ -228,75 +201,34 @@ def verify(workers: list[Worker], first: int) -> None:
 
 # ---- crashes ------------------------------------------------------------------------------------
 
-# The functions of crashes.sh with their weights, and whether the node must boot afterwards.
-FAULTS = {
-    "lose_machine": (5, True),
-    "kill_node": (5, True),
-    "kill_postmaster": (3, False),
-    "kill_checkpointer": (3, False),
-    "freeze_node": (1, True),
-}
-
-
-def crash_successor(standbys: dict[str, Client], chance: random.Random) -> str:
-    """Strikes while the routers ask for their verdicts. Returns any node that must boot."""
-    delay, whole_node = chance.uniform(0, 0.3), chance.random() < 0.5
-    pids = {node: int(client.ask("SELECT pg_backend_pid()")) for node, client in standbys.items()}
-    deadline = time.time() + 100
-    while time.time() < deadline:
-        for node, client in standbys.items():
-            if outcome(lambda: client.ask("SELECT pg_is_in_recovery()")) == "f":
-                time.sleep(delay)
-                if not whole_node:
-                    os.kill(pids[node], signal.SIGKILL)
-                    return ""
-                do(f"kill_node {node}")
-                return node
-        time.sleep(0.005)
-    sys.exit("no standby is promoted")
-
 
 def crash(workers: list[Worker], witnesses: Witnesses, chance: random.Random) -> str:
-    (fault,) = chance.choices(list(FAULTS), [weight for weight, _ in FAULTS.values()])
-    boots = FAULTS[fault][1]
-    twice, in_place = boots and chance.random() < 0.2, not boots and chance.random() < 0.5
-    do(f"configure -s primary_start_timeout={300 * in_place}")
-    leader = "n" + do("leader_host")[-1]
-    others = {"n1", "n2", "n3"} - {leader} if twice else set()
-    standbys = {node: superuser(f"10.77.0.1{node[1]}") for node in others}
+    terminated = witnesses.terminated
 
-    for worker in workers:
-        worker.busy.set()
-    witnesses.resume()
-    await_progress(workers)
-    stalls = fault in ("lose_machine", "kill_node") and chance.random() < 0.25
-    if stalls:
-        witnesses.terminate_waiting_commit()
-    time.sleep(chance.uniform(0, 0.05))
-    do(f"{fault} {leader}")
-    down = [leader] * boots + [crash_successor(standbys, chance) if twice else ""]
-    # One node alone commits nothing.
-    for node in filter(None, down if twice else []):
-        do(f"boot {node}")
-    await_progress(workers)
-    for worker in workers:
-        worker.busy.clear()
-    if boots and not twice:
-        do(f"boot {leader}")
+    def begin_work(fault: str) -> None:
+        for worker in workers:
+            worker.busy.set()
+        witnesses.resume()
+        await_progress(workers)
+        if fault in ("lose_machine", "kill_node") and chance.random() < 0.25:
+            witnesses.terminate_waiting_commit()
 
+    def end_work() -> None:
+        await_progress(workers)
+        for worker in workers:
+            worker.busy.clear()
+
+    kind = strike(chance, begin_work, end_work)
     for worker in workers:
         with worker.turn:
             worker.check_state(worker.tenant)
-    for client in standbys.values():
-        client.close()
-    do("soon is_healthy")
-    return fault + " twice" * twice + " in place" * in_place + " after a stall" * stalls
+    return kind + " after a stall" * (witnesses.terminated > terminated)
 
 
 def print_table(workers: list[Worker]) -> None:
     print("| driver |", " | ".join(COLUMNS), "|")
     print("|---" * (1 + len(COLUMNS)) + "|")
-    for driver in PROGRAMS:
+    for driver in DRIVERS:
         counts = sum((it.counts for it in workers if it.driver == driver), Counter[str]())
         print(f"| {driver} |", " | ".join(str(counts[name]) for name in COLUMNS), "|")
 
@@ -305,7 +237,7 @@ def main() -> None:
     seed, count = int(os.environ.get("SEED", "1")), int(sys.argv[2])
     chance, kinds, began = random.Random(seed), Counter[str](), time.time()
     do("create_crash_objects")
-    workers = [Worker(driver, router, seed) for driver in PROGRAMS for router in (1, 2)]
+    workers = [Worker(driver, router, seed) for driver in DRIVERS for router in (1, 2)]
     for worker in workers:
         worker.log_in()
     observer = superuser()
@@ -323,7 +255,7 @@ def main() -> None:
         problems = [f"{it.owner} {problem}" for it in workers for problem in it.problems]
         problems += witnesses.problems()
     for worker in workers:
-        worker.process.kill()
+        worker.program.process.kill()
 
     print(f"seed {seed}, {time.time() - began:.0f} s:", dict(kinds))
     print_table(workers)

@@ -420,7 +420,7 @@ def lagging_reads(count: int) -> None:
 def crash(count: int) -> None:
     for fault in "kill_node", "freeze_node":
         idle, busy = prepared(["SET a.b = 1"]), connect(application_name="sleeper")
-        busy.ask("BEGIN")
+        busy.ask("BEGIN; SELECT random()")
         busy.send(query("SELECT pg_sleep(600)"))
         do("soon has_session sleeper")
         do(f"strike_leader {fault}")
@@ -461,11 +461,13 @@ def open_requests(count: int) -> None:
 def lost_scripts(count: int) -> None:
     """A switchover ends a statement or a transaction of psql. No later statement runs."""
     do("create_session_objects")
-    sleep, later = "SELECT pg_sleep(600);", "INSERT INTO games VALUES (1);"
+    # Neither the notice nor the random number can come again.
+    sleep = "DO $$BEGIN RAISE NOTICE 'begun'; PERFORM pg_sleep(600); END$$;"
+    later = "INSERT INTO games VALUES (1);"
     scripts = [
         ("psql", sleep, ""),
         ("psql", sleep, later),
-        ("psql", "BEGIN; SELECT 'open';", f"COMMIT; {later}"),
+        ("psql", "BEGIN; SELECT 'open', random();", f"COMMIT; {later}"),
         ("nightly", sleep, later),
     ]
     running = [

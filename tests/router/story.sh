@@ -27,14 +27,15 @@ source "$here/features.sh"
 source "$here/holds.sh"
 source "$here/pools.sh"
 source "$here/recipes.sh"
+source "$here/replays.sh"
 source "$here/sessions.sh"
 
 trap finish EXIT
 trap 'exit 130' INT TERM
 for step in "$@"; do declare -F "step_${step%=*}" >/dev/null || die "there is no step ${step%=*}"; done
-# The cases of crashes.py take about 100 connections, and know their backends, so none may sleep.
+# The cases of crashes.py take about 120 connections, and know their backends, so none may sleep.
 MAX_CONNECTIONS=100
-[[ " $* " != *' strict_mode '* ]] || MAX_CONNECTIONS=125
+[[ " $* " != *' strict_mode '* ]] || MAX_CONNECTIONS=145
 # These steps need named prepared statements, tracked parameters, or a PgBouncer that closes its ports while it stops.
 needs_1_24=' drivers migration settings shutdown shutdown_in_hold '
 has_1_24() { { echo 'PgBouncer 1.24' && "$PGBOUNCER" --version | sed -n 1p; } | sort -VC; }

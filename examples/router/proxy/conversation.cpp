@@ -220,7 +220,7 @@ void Conversation::commit_open_batch() {
 
 Conversation::Failures Conversation::fail_open_requests(const std::string& error,
                                                         bool begin_transaction) {
-  const char status = status_ != 'I' || shown_.begin || begin_transaction ? 'E' : 'I';
+  const char status = in_transaction() || begin_transaction ? 'E' : 'I';
   const auto ready = message('Z', {&status, 1});
   // During COPY FROM, the server ignores the Sync that follows the Execute.
   const bool awaits_sync = shown_.copy && awaited() == 'E';

@@ -38,6 +38,8 @@ class Conversation {
   bool unanswered() const { return !awaited_.empty() || open_batch_ || partial_request_; }
   bool within_answer() const { return partial_answer_; }
   char status() const { return status_; }  // of the last ReadyForQuery
+  // The client has got the answer to a BEGIN, and none yet that ends the transaction's batch.
+  bool in_transaction() const { return status_ != 'I' || shown_.begin; }
   // True if a hold makes the piece wait: it would begin a transaction, or may do so once the server
   // has answered the earlier requests.
   bool must_wait(const Piece& piece) const;

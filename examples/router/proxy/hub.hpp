@@ -5,11 +5,13 @@
 #include <tuple>
 
 #include "proxy/plan.hpp"
+#include "proxy/replay_order.hpp"
 #include "proxy/scheduler.hpp"
 #include "proxy/secrets.hpp"
 #include "proxy/spares.hpp"
 #include "proxy/state.hpp"
 #include "proxy/stream.hpp"
+#include "proxy/suspects.hpp"
 
 namespace router::proxy {
 
@@ -31,6 +33,7 @@ struct Run {
   std::string start;           // as SessionState::server_start()
   Position acknowledged;       // the next primary must have this WAL
   std::uint64_t position = 0;  // that the WAL has reached
+  Endings endings{};
 };
 
 struct Hub {
@@ -78,6 +81,8 @@ struct Hub {
   std::map<Endpoint, Room> rooms;
   std::map<std::string, std::weak_ptr<Run>> runs;  // by SessionState::server_run()
   Scheduler scheduler;
+  ReplayOrder replay_order;
+  std::size_t transcript_memory = 0;
 
   Spares spares{*this};
   std::map<std::string, std::unique_ptr<Relay>> relays;  // by the client's cancel key

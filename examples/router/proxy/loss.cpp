@@ -6,6 +6,8 @@ namespace {
 
 // A client that has just got an answer often has more to say.
 constexpr Duration silence_before_sleep{100};
+// The other sessions of a server that was killed end within this time.
+constexpr Duration to_hear_others{50};
 
 std::size_t counter_of(Outcome outcome, char status) {
   // Inside a transaction, the new server fails the request that it gets again.
@@ -30,10 +32,9 @@ void Relay::check_server() {
   if (leaves_ || client_.stream->ended) return end("", "");
 
   const auto fatal = last && last->type == 'E' ? ServerError(last->body) : ServerError("");
-  const auto word = last && last->type != 'E'
-                        ? static_cast<LastWord>(Reader(last->body).bytes(1)[0])
-                        : LastWord::none;
-  const bool stops = word == LastWord::shutdown || (fatal.code == "57P01" && order_ != Order::go);
+  const auto word = last && last->type != 'E' ? last_word_in(last->body) : LastWord::none;
+  const bool is_shutdown = word == LastWord::shutdown || word == LastWord::termination;
+  const bool stops = is_shutdown || (fatal.code == "57P01" && order_ != Order::go);
   if (fatal.fatal && !fatal.panic && !stops) {
     // Only this session ends, and the client gets the server's own message.
     if (conversation_.unanswered()) return end(fatal.code, fatal.text);
@@ -41,11 +42,14 @@ void Relay::check_server() {
     return end("", "");
   }
 
-  if (stops && leaves_stopping_server(word == LastWord::shutdown)) return;
+  if (stops && leaves_stopping_server(is_shutdown)) return;
   // A session that crashes says nothing. On a silent machine, none does.
-  const bool is_cleared = word == LastWord::crash_of_another || (!last && !stream.ended);
+  const bool is_lost_machine = !last && !stream.ended;
   stream.in.resize(withheld);
-  lose_server(!is_cleared, stops);
+  if (fatal.fatal)
+    lose_server(stops ? LastWord::termination : LastWord::crash_of_worker, stops);
+  else
+    lose_server(is_lost_machine ? std::nullopt : std::optional(word), stops);
 }
 
 // Only a session that was parked in a hold knows that the next server has all its commits.
@@ -65,8 +69,7 @@ bool Relay::leaves_stopping_server(bool is_shutdown) {
 
 void Relay::leave_server(Absence::Cause cause) {
   backend_.stream.reset();
-  absence_ = std::make_unique<Absence>(
-      Absence{.cause = cause, .began = clock_now(), .was_idle = conversation_.at_safe_point()});
+  absence_ = std::make_unique<Absence>(cause, clock_now(), conversation_.at_safe_point());
   place_.leave_server();
   listed_.clear();
   stir();
@@ -74,27 +77,53 @@ void Relay::leave_server(Absence::Cause cause) {
   hub_.review_soon();
 }
 
-void Relay::lose_server(bool is_suspect, bool is_planned) {
+// Without `word`, the connection has not ended.
+void Relay::lose_server(std::optional<LastWord> word, bool is_planned) {
+  if (word) run_->endings.note(*word, conversation_.awaited() != 0, clock_now());
   if (conversation_.within_answer()) throw Obstacle(Reason::server_lost, backend_.stream->failure);
   auto withheld = std::move(backend_.stream->in);
   leave_server(Absence::Cause::loss);
   absence_->is_planned = is_planned;
-  must_not_repeat_ |= is_suspect;
-
-  const auto evidence = own_evidence(conversation_, backend_.state, withheld);
   absence_->withheld = std::move(withheld);
-  if (evidence) settle_requests(*evidence);
+  absence_->is_terminated = word == LastWord::termination;
+  must_not_repeat_ |= absence_->is_terminated || word == LastWord::crash_of_worker;
+  if (conversation_.in_transaction() && !transcript_.gap() && !reads(service()))
+    absence_->ticket.emplace(hub_.replay_order, began_.row_locks);
+
+  absence_->is_silent = word == LastWord::none && !absence_->was_idle;
+  if (!absence_->is_silent) use_own_evidence();
 }
 
-void Relay::settle_requests(const Evidence& evidence) {
+void Relay::judge_silence() {
+  if (!hub_.reached(absence_->began + to_hear_others)) return;
+  absence_->is_silent = false;
+  must_not_repeat_ |= run_->endings.is_suspect(conversation_.awaited() != 0
+                                                   ? std::optional(absence_->began - began_.request)
+                                                   : std::nullopt);
+  use_own_evidence();
+}
+
+void Relay::use_own_evidence() {
+  if (const auto evidence = own_evidence(conversation_, backend_.state, *absence_->withheld))
+    take_evidence(*evidence);
+}
+
+Loss Relay::loss() const {
+  return {.is_suspect = must_not_repeat_,
+          .of_script = is_script_,
+          .is_planned = absence_->is_planned,
+          .is_terminated = absence_->is_terminated};
+}
+
+void Relay::take_evidence(const Evidence& evidence) {
   const auto withheld = *std::exchange(absence_->withheld, std::nullopt);
-  auto settlement = settle(conversation_,
-                           backend_.state,
-                           withheld,
-                           evidence,
-                           {.is_suspect = must_not_repeat_,
-                            .of_script = is_script_,
-                            .is_planned = absence_->is_planned});
+  if (!plans_replay(evidence)) settle_requests(withheld, evidence);
+}
+
+void Relay::settle_requests(std::string_view withheld, const Evidence& evidence) {
+  leave_replay_order();
+  auto settlement = settle(conversation_, backend_.state, withheld, evidence, loss());
+  transcript_.restart(conversation_);
   client_.stream->out += settlement.answers;
   for (const auto outcome : settlement.outcomes)
     ++hub_.counts.interrupted.at(counter_of(outcome, conversation_.status()));

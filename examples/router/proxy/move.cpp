@@ -43,6 +43,14 @@ std::optional<Reason> Relay::obstacle() const {
   return order_ == Order::leave ? episode_.refusal : std::nullopt;
 }
 
+// A replay can run for long, and delays the new logins only as it delays other new work.
+bool Relay::is_on_its_way() const {
+  const auto* restoring = std::get_if<std::unique_ptr<Restoring>>(&stage_);
+  if (restoring != nullptr && (*restoring)->step == Restoring::Step::replay)
+    return !reads(service()) && !hub_.reached(hub_.replay_order.ends());
+  return absence_ && !wakes();
+}
+
 // PDO's lastInsertId() is a request of its own, and would fail on the next server.
 bool Relay::may_complete_insert(const Piece& piece) const {
   if (order_ == Order::wait || episode_.completions >= most_completions) return false;
@@ -88,13 +96,15 @@ void Relay::stay_parked(Parked& parked) {
   if (sleeps()) return;
   if (goes_first() && !hub_.plan.route(service()).paused()) throw Obstacle(Reason::overtaken);
   if (!may_restore()) return;
+  using enum Scheduler::Need;
   if (std::exchange(is_called_, false))
     enter(std::make_unique<Restoring>(hub_.scheduler.take_turn(), *this));
   else
-    place_.queue(has_request());
+    place_.queue(absence_ && absence_->ticket ? replay : has_request() ? request : none);
 }
 
 bool Relay::may_restore() const {
+  if (absence_ && absence_->is_silent) return false;
   const bool paused = hub_.plan.route(service()).paused();
   return goes_first() ? paused && hub_.plan.resuming != 0 : !paused;
 }
@@ -114,7 +124,10 @@ void Relay::restore(Restoring& restoring) {
 
   try {
     if (ban_) throw Obstacle(Reason::login, *ban_);
+    if (replays() && transcript_.gap()) throw FailedReplay{*transcript_.gap()};
     if (is_restored(restoring)) adopt_new_server(restoring);
+  } catch (const FailedReplay& failure) {
+    give_up_replay(failure);
   } catch (const Obstacle& obstacle) {
     if (!backend_.stream) throw;
     episode_.refusal = obstacle.reason;
@@ -134,19 +147,26 @@ bool Relay::is_restored(Restoring& restoring) try {
   }
 
   auto& next = restoring.dial.backend;
-  bool runs = !restoring.answer_due || read_restore_answers(restoring);
-  if (runs && restoring.answer_due && !restoring.talk.unanswered()) take_restore_result(restoring);
-  if (runs && !restoring.answer_due && hub_.reached(restoring.next_request) &&
-      !send_next_request(restoring))
+  const auto compares = [&] { return restoring.step == Restoring::Step::replay; };
+  bool runs = compares() || !restoring.answer_due || read_restore_answers(restoring);
+  if (runs && !compares() && restoring.answer_due && !restoring.talk.unanswered() &&
+      !take_restore_result(restoring)) {
+    enter(Parked{0});
+    return false;
+  }
+  if (runs && compares()) runs = continue_replay(restoring);
+  if (runs && !compares() && !restoring.answer_due && hub_.reached(restoring.next_request) &&
+      !send_next_request(restoring) && may_go_on(restoring))
     return true;
 
-  next.stream->flush();
+  // After a replay, the rest of a long result waits until the session goes on.
+  next.stream->flush(restoring.answer_due || next.stream->in.size() < buffer_size);
   if (!runs || next.stream->ended) {
     // The restore itself can be the cause.
     if (!absence_ || ++absence_->broken_restores > most_broken_restores)
       throw Obstacle(Reason::restore, "the new server has closed the connection");
     restoring.dial.retry("the server has closed the connection");
-  } else if (restoring.answer_due && hub_.reached(*restoring.answer_due)) {
+  } else if (!compares() && restoring.answer_due && hub_.reached(*restoring.answer_due)) {
     throw Obstacle(Reason::restore, "the server does not answer");
   }
   return false;
@@ -187,8 +207,10 @@ bool Relay::send_next_request(Restoring& restoring) {
   using enum Restoring::Step;
   if (restoring.step == verdict && !awaits_verdict()) restoring.step = state;
   const auto statements = absence_ ? absence_->statements : "";
+  const bool begins_replay = restoring.step == state && replays();
   auto request =
       restoring.step == verdict ? backend_.state.verdict_request(*needed_position(), sent_after_)
+      : begins_replay           ? request_before_replay(restoring)
       : restoring.step == state
           ? backend_.state.restore_request(needed_position(), !absence_ || absence_->was_idle)
       : restoring.step == transaction
@@ -196,20 +218,24 @@ bool Relay::send_next_request(Restoring& restoring) {
           : "";
   if (request.empty()) return false;
 
-  restoring.dial.backend.stream->out += request;
-  Framer framer;
-  consume(framer, request, longest_message, [&](const Piece& piece) {
-    restoring.talk.from_client(piece);
-    return true;
-  });
+  send_to_new_server(restoring, std::move(request));
   restoring.error.clear();
-  restoring.answer_due =
-      clock_now() + (restoring.step == verdict ? longest_verdict : longest_restore);
-  if (restoring.step == verdict && restoring.turn) {
+  const bool needs_standby = restoring.step == verdict || begins_replay;
+  restoring.answer_due = clock_now() + (needs_standby ? longest_verdict : longest_restore);
+  if (needs_standby && restoring.turn) {
     restoring.turn.reset();
     hub_.review_soon();
   }
   return true;
+}
+
+void Relay::send_to_new_server(Restoring& restoring, std::string requests) {
+  restoring.dial.backend.stream->out += requests;
+  Framer framer;
+  consume(framer, requests, longest_message, [&](const Piece& piece) {
+    restoring.talk.from_client(piece);
+    return true;
+  });
 }
 
 // Returns false if the connection ends.
@@ -228,7 +254,8 @@ bool Relay::read_restore_answers(Restoring& restoring) {
   return !ends;
 }
 
-void Relay::take_restore_result(Restoring& restoring) {
+// Returns false if the session needs another connection: a module restores no state after an error.
+bool Relay::take_restore_result(Restoring& restoring) {
   using enum Restoring::Step;
   const auto& next = restoring.dial.backend.state;
   const auto& error = restoring.error;
@@ -237,21 +264,27 @@ void Relay::take_restore_result(Restoring& restoring) {
   if (is_behind && !backend_.state.has(Risk::unmarked)) throw Obstacle(Reason::lost_commit);
 
   if (restoring.step == verdict) {
-    settle_requests(error.empty() && next.verdict() ? Evidence(markers_in(*next.verdict()))
-                                                    : Evidence());
-  } else if (restoring.step == transaction) {
+    take_evidence(error.empty() && next.verdict()
+                      ? Evidence(markers_in(*next.verdict()))
+                      : evidence_without_wal(conversation_, backend_.state, *absence_->withheld));
+    return error.empty();
+  }
+  if (restoring.step == transaction) {
     const char status = conversation_.status();
     if (restoring.talk.status() != status || (status != 'E' && !error.empty()))
       throw Obstacle(Reason::statement, "SQLSTATE " + error);
     restoring.step = done;
   } else if (!error.empty()) {
+    if (replays()) throw FailedReplay{Replayed::forbidden, "SQLSTATE " + error};
     if (error == "55006") throw Obstacle(Reason::overtaken);
     throw Obstacle(error == "55P03" ? Reason::advisory_lock : Reason::restore, "SQLSTATE " + error);
   } else if (next.restore() == SessionState::Restore::done) {
-    restoring.step = transaction;
+    restoring.step = replays() ? replay : transaction;
+    if (replays() && absence_->ticket) hub_.replay_order.note_answer(clock_now());
   } else {
     await_replay(restoring);
   }
+  return true;
 }
 
 // A session must not read older data than it has read before.
@@ -285,10 +318,17 @@ void Relay::adopt_new_server(Restoring& restoring) {
   }
   const auto last = std::exchange(backend_, std::move(restoring.dial.backend)).state;
   const bool has_slept = wakes();
+  if (replays()) {
+    backend_.stream->out += absence_->replay->further_requests();
+    count_replay(Replayed::same);
+    must_not_repeat_ = conversation_.has_open_work();
+    if (must_not_repeat_) ++hub_.counts.interrupted.front();
+  } else {
+    backend_.stream->out += conversation_.journal().value_or("");
+  }
   absence_.reset();
   episode_ = {};
   join_server();
-  backend_.stream->out += conversation_.journal().value_or("");
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
 
   if (last.goes_first()) {

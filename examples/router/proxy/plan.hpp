@@ -150,6 +150,7 @@ struct Counts {
   std::array<long, reason_texts.size()> closed{};
   static constexpr std::array outcome_labels = {"repeated", "rolled_back", "committed", "unknown"};
   std::array<long, outcome_labels.size()> interrupted{};
+  std::array<long, replay_texts.size()> replays{};
 };
 
 }  // namespace router::proxy

@@ -1,4 +1,4 @@
-// Why the proxy closes a session.
+// Why the proxy closes a session, and what has become of a lost transaction.
 #pragma once
 
 #include <array>
@@ -70,6 +70,22 @@ static_assert(reason_texts.size() == static_cast<std::size_t>(Reason::router_sto
 
 inline const ReasonText& text_of(Reason reason) {
   return reason_texts.at(static_cast<std::size_t>(reason));
+}
+
+enum class Replayed { same, differs, forbidden, suspect, too_large, timeout, interrupted };
+inline constexpr std::array<ReasonText, 7> replay_texts = {{
+    {"same", "its replay has given the same answers"},
+    {"differs", "its replay has given another answer"},
+    {"forbidden", "it must not be replayed"},
+    {"suspect", "it may have crashed the server"},
+    {"too_large", "it is too large for a replay"},
+    {"timeout", "its replay took too long"},
+    {"interrupted", "its replay was interrupted twice"},
+}};
+static_assert(replay_texts.size() == static_cast<std::size_t>(Replayed::interrupted) + 1);
+
+inline const ReasonText& text_of(Replayed result) {
+  return replay_texts.at(static_cast<std::size_t>(result));
 }
 
 // Keeps a session from moving. `detail` is for the log.

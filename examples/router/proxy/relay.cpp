@@ -91,6 +91,7 @@ void Relay::step() {
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
   if (backend_.stream) read_answers();
   if (finished) return;
+  if (absence_ && absence_->is_silent) judge_silence();
   if (!remainder_.is_over()) discard_requests();
 
   // A request that was held is dropped with its client.
@@ -118,7 +119,10 @@ void Relay::forward_requests() {
     if (order_ != Order::go && holds(piece)) return false;
     if (lost_) check_repetition(piece);
     if (!conversation_.unanswered()) sent_after_ = run_->position;
+    if (conversation_.awaited() == 0) began_.request = clock_now();
+    if (conversation_.at_safe_point()) began_ = {began_.request, began_.request};
     conversation_.from_client(piece);
+    transcript_.from_client(piece);
     note_passage();
     leaves_ |= piece.type == 'X';
     backend_.stream->out += piece.raw;
@@ -152,6 +156,14 @@ void Relay::note_passage() {
                   : conversation_.at_safe_point() ? State::idle
                                                   : State::awaits_client);
   if (order_ == Order::drain) hub_.review_soon();
+}
+
+// A request that waits for the end of a replay fails with it.
+void Relay::note_cancel() {
+  must_not_repeat_ |= conversation_.has_open_work();
+  if (conversation_.has_open_work() || (absence_ && has_request()))
+    transcript_.drop(Replayed::forbidden);
+  if (replays()) hub_.review_soon();
 }
 
 void Relay::cancel_held_request() {
@@ -208,14 +220,20 @@ void Relay::take_answer(const Piece& piece) {
   if (backend_.state.take(piece, conversation_.awaited_parse())) return;
   if (is<Relaying>() || piece.type == 'A' || piece.type == 'S') {
     conversation_.from_server(piece);
+    transcript_.from_server(piece, conversation_);
     client_.stream->out += piece.raw;
     if (piece.type != 'Z') return;
+    began_.request = last_answer_;
+    if (conversation_.status() == 'I') began_ = {last_answer_, last_answer_};
+    if (backend_.state.has(ReplayFact::row_locks))
+      began_.row_locks = std::min(began_.row_locks, last_answer_);
     note_passage();
     note_position();
     must_not_repeat_ &= conversation_.has_open_work();
     if (conversation_.at_safe_point()) ++hub_.counts.ports[service()].transactions;
   } else if (is<Syncing>() && piece.type == 'Z' && piece.body == "I") {
     conversation_.synced();
+    transcript_.restart(conversation_);
     note_passage();
     enter(Parked{std::get<Syncing>(stage_).hold});
   } else if (piece.type != 'N') {
@@ -303,6 +321,7 @@ void Relay::end(std::string_view code, const std::string& text, std::optional<Fa
     say_farewell(hub_, std::move(stream));
   }
   enter(Relaying());
+  leave_replay_order();
   client_.seats.clear();
   listed_.clear();
   hub_.review_by(clock_now() + Duration(10));

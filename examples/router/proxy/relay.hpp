@@ -19,7 +19,7 @@
 #include "proxy/arrival.hpp"
 #include "proxy/farewell.hpp"
 #include "proxy/passage.hpp"
-#include "proxy/verdict.hpp"
+#include "proxy/replay.hpp"
 
 namespace router::proxy {
 
@@ -44,7 +44,7 @@ class Relay final : public Task {
   bool runs_request() const { return is<Relaying>() && conversation_.unanswered(); }
   // Answers a request that the server has not seen with 57014, unless it may begin a transaction.
   void cancel_held_request();
-  void note_cancel() { must_not_repeat_ |= conversation_.has_open_work(); }
+  void note_cancel();
   Seats cancels;  // under way to the server
 
   bool can_sleep() const;
@@ -54,7 +54,7 @@ class Relay final : public Task {
     return wakes() && client_.stream && client_.stream->in.empty() && !client_.stream->ended;
   }
   // True if new logins must wait for this session.
-  bool is_on_its_way() const { return absence_ && !wakes(); }
+  bool is_on_its_way() const;
 
   // Adds this session to the sums of all sessions.
   void report(Progress& progress, Counts& counts) const;
@@ -80,7 +80,7 @@ class Relay final : public Task {
     Restoring(Seat seat, Relay& relay);
     std::optional<Seat> turn;  // none while the new server is behind
     Dial dial;
-    enum class Step { verdict, state, transaction, done } step = Step::verdict;
+    enum class Step { verdict, state, replay, transaction, done } step = Step::verdict;
     Conversation talk;               // of the proxy with the new server
     std::optional<Time> answer_due;  // set while a request is open
     std::string error;               // the SQLSTATE of its answer
@@ -115,9 +115,17 @@ class Relay final : public Task {
     std::optional<std::string> withheld{};  // the last answers, until the verdict
     Outcome outcome = Outcome::unknown;     // of the requests that are still open
     std::string statements{};               // see Settlement
-    bool is_planned = false;                // see Loss
+    bool is_planned = false, is_terminated = false;  // see Loss
+    bool is_silent = false;  // without a last word, and the other sessions may still tell why
+    std::optional<Replay> replay{};
+    std::optional<ReplayOrder::Ticket> ticket{};
     int broken_restores = 0;
   };
+  struct FailedReplay {
+    Replayed reason;
+    std::string detail{};
+  };
+  bool replays() const { return absence_ && absence_->replay; }
   bool has_request() const { return !client_.stream->in.empty() || conversation_.has_open_work(); }
   bool wakes() const { return absence_ && absence_->cause == Absence::Cause::sleep; }
   bool awaits_verdict() const { return absence_ && absence_->withheld; }
@@ -150,8 +158,21 @@ class Relay final : public Task {
   void check_server();
   bool leaves_stopping_server(bool is_shutdown);
   void leave_server(Absence::Cause cause);
-  void lose_server(bool is_suspect, bool is_planned);
-  void settle_requests(const Evidence& evidence);
+  void lose_server(std::optional<LastWord> word, bool is_planned);
+  void judge_silence();
+  void use_own_evidence();
+  Loss loss() const;
+  void take_evidence(const Evidence& evidence);
+  void settle_requests(std::string_view withheld, const Evidence& evidence);
+
+  // replaying.cpp
+  bool plans_replay(const Evidence& evidence);
+  std::string request_before_replay(Restoring& restoring);
+  bool continue_replay(Restoring& restoring);
+  void give_up_replay(const FailedReplay& failure);
+  void count_replay(Replayed result, const std::string& detail = "");
+  bool may_go_on(Restoring& restoring);
+  void leave_replay_order();
 
   // move.cpp
   std::optional<Reason> obstacle() const;
@@ -167,8 +188,9 @@ class Relay final : public Task {
   bool accepts_server(Restoring& restoring);
   std::optional<Position> needed_position() const;
   bool send_next_request(Restoring& restoring);
+  static void send_to_new_server(Restoring& restoring, std::string requests);
   bool read_restore_answers(Restoring& restoring);
-  void take_restore_result(Restoring& restoring);
+  bool take_restore_result(Restoring& restoring);
   void await_replay(Restoring& restoring);
   void adopt_new_server(Restoring& restoring);
   void await_turn(const Restored& restored);
@@ -179,6 +201,11 @@ class Relay final : public Task {
   Client client_;
   Backend backend_;  // without a stream once the server has stopped
   Conversation conversation_;
+  Transcript transcript_{hub_.transcript_memory};
+  struct {
+    Time request{}, transaction{};
+    Time row_locks = Time::max();
+  } began_;
   Passage passage_;
   Stage stage_;
   Scheduler::Place place_{hub_.scheduler, *this};

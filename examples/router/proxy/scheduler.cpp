@@ -54,10 +54,10 @@ void Scheduler::Place::set_sender(bool has_sent) {
     scheduler_.senders_.erase(relay_);
 }
 
-void Scheduler::Place::queue(bool has_request) {
-  if (ticket_ && ticket_->first == !has_request) return;
+void Scheduler::Place::queue(Need need) {
+  if (ticket_ && ticket_->first == need) return;
   leave_queue();
-  ticket_ = {!has_request, ++scheduler_.tickets_};
+  ticket_ = {need, ++scheduler_.tickets_};
   scheduler_.queue_[*ticket_] = relay_;
 }
 

@@ -19,6 +19,8 @@ class Scheduler {
   using Sessions = std::list<Relay*>;
   using Bed = std::pair<Service, std::optional<Endpoint>>;  // no server: the session sleeps
 
+  enum class Need { replay, request, none };  // the order of the restores
+
   // A session's entries in all lists, for as long as this object exists.
   class Place {
    public:
@@ -37,8 +39,8 @@ class Scheduler {
     void leave_server();
     void set_sender(bool has_sent);
 
-    // Keeps the session's position in the queue for restores, unless `has_request` has changed.
-    void queue(bool has_request);
+    // Keeps the session's position in the queue for restores, unless its need has changed.
+    void queue(Need need);
     void leave_queue();
 
    private:
@@ -47,7 +49,7 @@ class Scheduler {
     Sessions::iterator entry_;  // in restless_, or in resting_
     std::optional<Sessions::iterator> awake_;
     std::optional<Seat> rest_;
-    std::optional<std::pair<bool, long>> ticket_;
+    std::optional<std::pair<Need, long>> ticket_;
     bool is_sender_ = false;
   };
 
@@ -69,7 +71,7 @@ class Scheduler {
   std::map<Bed, Seats> beds_;
   std::unordered_set<Relay*> senders_;
   Seats restores_;
-  std::map<std::pair<bool, long>, Relay*> queue_;  // sessions with a request come first
+  std::map<std::pair<Need, long>, Relay*> queue_;
   long tickets_ = 0;
 };
 

@@ -98,4 +98,28 @@ std::vector<SqlStatement> statements_in(std::string_view sql) {
   return statements;
 }
 
+std::string words_before_values(std::string_view sql) {
+  constexpr std::size_t longest = 200;
+  std::string words;
+  // The value of a setting can be a bare word.
+  for (bool sets = false; !sql.empty();) {
+    const auto token = sql.substr(0, token_length(sql, false));
+    sql.remove_prefix(token.size());
+    if (is_blank(token)) {
+      if (!words.empty() && !words.ends_with(' ')) words += ' ';
+      continue;
+    }
+    const bool is_name =
+        token.front() == '"' || (begins_name(token.front()) && !token.contains('\''));
+    const bool is_plain =
+        std::ranges::none_of(token, [](char c) { return (c & 0x7f) == c && c < ' '; });
+    if (!(is_name || std::string_view("(),.*;").contains(token.front())) || !is_plain ||
+        words.size() + token.size() > longest || (sets && is_one_of(token, {"to"})))
+      return words + "...";
+    sets |= is_one_of(token, {"set"});
+    words += token;
+  }
+  return words;
+}
+
 }  // namespace router::proxy

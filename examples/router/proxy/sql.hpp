@@ -1,6 +1,7 @@
 // Splits SQL into statements and words, as PostgreSQL's scanner does.
 #pragma once
 
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -20,5 +21,8 @@ struct SqlStatement {
 // The meaning of a backslash depends on standard_conforming_strings at the time of the parse. So a
 // text with a backslash gives the statements of both readings.
 std::vector<SqlStatement> statements_in(std::string_view sql);
+
+// The start of a text for the log: one line, which ends before the first constant or comparison.
+std::string words_before_values(std::string_view sql);
 
 }  // namespace router::proxy

@@ -28,10 +28,16 @@ enum class Part : char {
   risks,
   committing,
   verdict,
+  replay,
 };
 
 std::string key_of(Part part, std::uint64_t number = 0) {
   return static_cast<char>(part) + int64(number);
+}
+
+// Only a statement has a number other than 0.
+std::uint64_t number_in(std::string_view key) {
+  return Reader(key.substr(1)).int64();
 }
 
 std::string entry_of(const std::string& key, std::string_view value) {
@@ -60,6 +66,14 @@ Reason reason_with(std::string_view label) {
 
 }  // namespace
 
+// A newer module can know further words, which must clear no request.
+LastWord last_word_in(std::string_view body) {
+  if (body.starts_with("cp")) return LastWord::end_of_postmaster;
+  if (body.starts_with('c')) return LastWord::crash_of_another;
+  if (body.starts_with("sr")) return LastWord::shutdown;
+  return body.starts_with('s') ? LastWord::termination : LastWord::crash_of_worker;
+}
+
 std::string ask_for_reports(std::string_view startup, bool for_reads) {
   return packet(std::string(startup.substr(4, startup.size() - 5)) + zero_ended("spilo.reports") +
                 zero_ended(for_reads ? "2" : "1") + '\0');
@@ -80,6 +94,10 @@ bool SessionState::take(const Piece& piece, std::optional<std::string_view> pars
     answers_ = 0;
     committing_.clear();
     is_in_transaction_ = piece.body != "I";
+    if (!is_in_transaction_) {
+      dropped_.clear();
+      last_older_statement_ = last_statement_;
+    }
   } else if (piece.first && !std::string_view("NSAE").contains(piece.type)) {
     answers_ += piece.messages;
   }
@@ -110,6 +128,7 @@ void SessionState::apply(const std::string& key,
   const auto part = static_cast<Part>(key.front());
   const bool is_unnamed = part == Part::parsed && name == "";
   Reader fields(value);
+  last_statement_ = std::max(last_statement_, number_in(key));
 
   if (part == Part::position) {
     position_ = {fields.int32(), fields.int32(), fields.int64()};
@@ -118,8 +137,13 @@ void SessionState::apply(const std::string& key,
     server_run_ = server_start_ + hex(fields.bytes(8));
     token_ = fields.rest();
   } else if (part == Part::risks) {
-    risks_ = static_cast<unsigned char>(fields.bytes(1).front());
-    modes_ = fields.rest().empty() ? 0 : static_cast<unsigned char>(fields.rest().front());
+    // An older module sends fewer bytes.
+    const auto next = [&] {
+      return fields.rest().empty() ? 0 : static_cast<unsigned char>(fields.bytes(1).front());
+    };
+    risks_ = next();
+    modes_ = next();
+    replay_facts_ = next();
   } else if (part == Part::committing) {
     committing_ = value;
   } else if (part == Part::verdict) {
@@ -130,8 +154,7 @@ void SessionState::apply(const std::string& key,
     obstacle_ = value.empty() ? std::nullopt : std::optional(reason_with(fields.text()));
     detail_ = value.empty() ? "" : fields.text();
   } else if (value.empty()) {
-    parts_.erase(key);
-    oversized_.erase(key);
+    drop(key);
   } else if (value.size() == 1 && (part == Part::parsed || part == Part::prepared)) {
     // Most clients never use their unnamed statement again. Such a use fails after a move.
     if (!is_unnamed) oversized_.insert(key);
@@ -142,6 +165,21 @@ void SessionState::apply(const std::string& key,
   } else {
     parts_[key] = value;
   }
+}
+
+void SessionState::drop(const std::string& key) {
+  oversized_.erase(key);
+  auto part = parts_.extract(key);
+  if (const auto number = number_in(key); number != 0 && number <= last_older_statement_)
+    dropped_.insert(std::move(part));
+}
+
+SessionState SessionState::before_transaction() const {
+  auto before = *this;
+  std::erase_if(before.parts_,
+                [&](const auto& part) { return number_in(part.first) > last_older_statement_; });
+  before.parts_.merge(before.dropped_);
+  return before;
 }
 
 std::optional<Reason> SessionState::obstacle() const {
@@ -168,7 +206,18 @@ std::optional<std::string_view> SessionState::text_of_statement(std::string_view
 }
 
 std::string SessionState::restore_request(std::optional<Position> needed, bool was_idle) const {
-  auto entries = needed ? entry_of(*needed, was_idle) : "";
+  return restore_with(needed ? entry_of(*needed, was_idle) : "");
+}
+
+std::string SessionState::replay_request(std::optional<Position> needed,
+                                         std::uint32_t batches,
+                                         std::uint32_t executes) const {
+  return before_transaction().restore_with(
+      (needed ? entry_of(*needed, true) : "") +
+      entry_of(key_of(Part::replay), int32(batches) + int32(executes)));
+}
+
+std::string SessionState::restore_with(std::string entries) const {
   for (const auto& [key, value] : parts_) entries += entry_of(key, value);
   auto request = message_with(entries);
   if (!text_of_statement("")) request += message('C', 'S' + zero_ended(""));

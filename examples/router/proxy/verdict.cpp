@@ -19,6 +19,14 @@ void for_each_message(std::string_view bytes, Use use) {
     bytes.remove_prefix(piece->raw.size());
 }
 
+void take_reports(SessionState& state, std::string_view withheld) {
+  for_each_message(withheld, [&](const Piece& piece) {
+    state.take(piece);
+    return true;
+  });
+  state.catch_up("");
+}
+
 // The session as it would be if the request had been answered up to its commit.
 struct Completion {
   Completion(Conversation talk, SessionState known, std::string_view withheld, const Marker& marker)
@@ -275,14 +283,22 @@ std::optional<Evidence> own_evidence(const Conversation& conversation,
   if (!conversation.has_open_work()) return Evidence(std::in_place);
   if (!state.has_module()) return Evidence();
 
-  for_each_message(withheld, [&](const Piece& piece) {
-    state.take(piece);
-    return true;
-  });
-  state.catch_up("");
+  take_reports(state, withheld);
   if (state.has(Risk::has_effects)) return Evidence();
   if (state.has(Risk::unmarked)) return Evidence(std::in_place);
   return std::nullopt;
+}
+
+// The module's promise covers one request.
+Evidence evidence_without_wal(const Conversation& conversation,
+                              SessionState state,
+                              std::string_view withheld) {
+  const auto request = state.request();
+  take_reports(state, withheld);
+  return state.has(ReplayFact::quiet) && state.request() == request &&
+                 !conversation.has_several_batches()
+             ? Evidence(std::in_place)
+             : Evidence();
 }
 
 std::size_t due_answers(const Conversation& conversation,

@@ -63,9 +63,10 @@ std::optional<Reason> obstacle_after_loss(const SessionState& state);
 
 // What the relay knows about a loss.
 struct Loss {
-  bool is_suspect = true;   // as in Facts
-  bool of_script = false;   // the client would ignore an error
-  bool is_planned = false;  // the server was shut down, and has not failed
+  bool is_suspect = true;      // as in Facts; also for a transaction without an open request
+  bool of_script = false;      // the client would ignore an error
+  bool is_planned = false;     // the server was shut down, and has not failed
+  bool is_terminated = false;  // an operator has asked for the end of the running work
 };
 
 struct Settlement {
@@ -90,6 +91,11 @@ Settlement settle(Conversation& conversation,
 std::optional<Evidence> own_evidence(const Conversation& conversation,
                                      SessionState state,
                                      std::string_view withheld);
+
+// The evidence for a session whose verdict the next server can't give, because the WAL is gone.
+Evidence evidence_without_wal(const Conversation& conversation,
+                              SessionState state,
+                              std::string_view withheld);
 
 // The length of the part of `answers` that may go to the client now. The rest waits for its
 // ReadyForQuery, so that the request can still be sent again.

@@ -1,4 +1,5 @@
-// Obey.java: runs the orders of ../random_crashes.py.
+// Obey.java [pool]: runs the orders of ../programs.py.
+import com.zaxxer.hikari.HikariDataSource;
 import java.io.StringReader;
 import java.sql.Connection;
 import java.sql.DriverManager;
@@ -8,13 +9,19 @@ import java.util.Scanner;
 import org.postgresql.PGConnection;
 
 public class Obey {
+  static final String URL = "jdbc:postgresql://" + System.getenv("PGHOST") + ":6434/postgres";
   static Connection db;
+  static HikariDataSource pool;
 
   static String obey(String[] words) throws Exception {
+    // As Spring does, each transaction borrows its connection.
+    if (pool != null && (words[0].equals("begin") || words[0].equals("connect"))) {
+      if (db != null) db.close();
+      db = pool.getConnection();
+    }
     switch (words[0]) {
-      case "connect" -> db = DriverManager.getConnection(
-          "jdbc:postgresql://" + System.getenv("PGHOST") + ":6434/postgres",
-          System.getenv("PGUSER"), System.getenv("PGPASSWORD"));
+      case "connect" -> db = pool != null ? db
+          : DriverManager.getConnection(URL, System.getenv("PGUSER"), System.getenv("PGPASSWORD"));
       case "script" -> db.createStatement().execute(words[1]);
       case "begin" -> db.setAutoCommit(false);
       case "commit" -> {
@@ -47,6 +54,12 @@ public class Obey {
   }
 
   public static void main(String[] arguments) throws Exception {
+    if (arguments.length > 0) {
+      pool = new HikariDataSource();
+      pool.setJdbcUrl(URL);
+      pool.setUsername(System.getenv("PGUSER"));
+      pool.setPassword(System.getenv("PGPASSWORD"));
+    }
     for (var input = new Scanner(System.in); input.hasNextLine(); ) {
       try {
         System.out.println("ok " + obey(input.nextLine().split("\t")));

@@ -1,5 +1,5 @@
 <?php
-// obey_pdo.php: runs the orders of ../random_crashes.py.
+// obey_pdo.php: runs the orders of ../programs.py.
 function obey(string $verb, string ...$words) {
   static $db;
   if ($verb === 'connect') {

@@ -1,4 +1,4 @@
-// obey_pg.js: runs the orders of ../random_crashes.py.
+// obey_pg.js: runs the orders of ../programs.py.
 const {readFileSync} = require('node:fs');
 const {createInterface} = require('node:readline');
 const {Client, Query} = require('pg');

@@ -1,4 +1,4 @@
-// obey_pq: runs the orders of ../random_crashes.py. It uses the pool of database/sql, which
+// obey_pq: runs the orders of ../programs.py. It uses the pool of database/sql, which
 // silently repeats a statement on a new connection after FATAL.
 package main
 

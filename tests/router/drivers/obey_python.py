@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""obey_python.py psycopg|asyncpg: runs the orders of ../random_crashes.py."""
+"""obey_python.py psycopg|asyncpg|django: runs the orders of ../programs.py."""
 import asyncio
 import importlib
 import io
@@ -74,10 +74,41 @@ class Asyncpg:
         self.script("ROLLBACK")
 
 
+class Django:
+    def __init__(self) -> None:
+        database = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres"}
+        importlib.import_module("django.conf").settings.configure(DATABASES={"default": database})
+        self.db = importlib.import_module("django.db")
+        self.blocks: list[Any] = []
+
+    def connect(self) -> None:
+        self.db.connection.close()
+        self.db.connection.ensure_connection()
+
+    def run(self, sql: str, number: str) -> Any:
+        with self.db.connection.cursor() as cursor:
+            cursor.execute(sql.replace("?", "%s"), [int(number)])
+            return cursor.description and cursor.fetchone()[0]
+
+    ask = run
+
+    def begin(self) -> None:
+        self.blocks.append(importlib.import_module("django.db.transaction").atomic())
+        self.blocks[0].__enter__()
+
+    def commit(self) -> None:
+        self.blocks.pop().__exit__(None, None, None)
+
+    def rollback(self) -> None:
+        if self.blocks:
+            self.blocks.pop().__exit__(Exception, None, None)
+
+
 driver = globals()[sys.argv[1].title()]()
 for line in sys.stdin:
     verb, *arguments = line.rstrip("\n").split("\t")
     try:
         print("ok", getattr(driver, verb)(*arguments), flush=True)
     except Exception as error:
-        print(getattr(error, "sqlstate", None) or "none", *str(error).split(), flush=True)
+        code = getattr(error, "sqlstate", None) or getattr(error.__cause__, "pgcode", None)
+        print(code or "none", *str(error).split(), flush=True)

@@ -1,0 +1,126 @@
+#include "proxy/replay.hpp"
+
+#include "proxy/sql.hpp"
+
+namespace router::proxy {
+namespace {
+
+constexpr int most_attempts = 2;
+
+// The shortest start of some requests that gives these answers.
+struct Cause {
+  Cause(std::string_view requests, std::string_view answers) {
+    while (const auto answer = Framer().peek(answers, longest_message)) {
+      // A COPY FROM needs its data, but an error can end it before the client does.
+      while (talk.awaited() == 0 || talk.shown().copy) {
+        const auto request = Framer().peek(requests.substr(size), longest_message);
+        const bool is_data = request && std::string_view("dcfHS").contains(request->type);
+        if (talk.awaited() != 0 && !is_data) break;
+        if (!request) return;
+        send(*request);
+      }
+      talk.from_server(*answer);
+      if (answer->type == 'Z') ++ready;
+      answers.remove_prefix(answer->raw.size());
+    }
+    is_found = true;
+  }
+
+  void send(const Piece& request) {
+    talk.from_client(request);
+    size += request.raw.size();
+    if (request.type == 'E') ++executes;
+    if (!gets_ready_for_query(request.type)) return;
+    ++batches;
+    executes = 0;
+  }
+
+  Conversation talk;
+  std::size_t size = 0;
+  std::uint32_t batches = 0, ready = 0, executes = 0;
+  bool is_found = false;
+};
+
+}  // namespace
+
+bool has_lost_transaction(const Conversation& conversation, const Evidence& evidence) {
+  return conversation.in_transaction() && evidence && evidence->empty();
+}
+
+std::optional<Replayed> why_no_replay(const Conversation& conversation,
+                                      const SessionState& state,
+                                      const Transcript& transcript,
+                                      const Loss& loss) {
+  if (!state.has(ReplayFact::is_known) || state.has(ReplayFact::forbidden) ||
+      state.has(Risk::acted_outside) || obstacle_after_loss(state) || conversation.shown().commit ||
+      loss.is_terminated)
+    return Replayed::forbidden;
+  if (loss.is_suspect) return Replayed::suspect;
+  return transcript.gap();
+}
+
+Replay::Replay(const Transcript& transcript)
+    : requests_(transcript.requests()), answers_(transcript.answers()) {
+  const Cause cause(requests_, answers_);
+  answered_ = cause.size;
+  batches_ = cause.batches;
+  executes_ = cause.executes;
+  // The server finds the end of the replay by its answers, so it must have skipped no Sync or Query.
+  is_countable_ =
+      cause.is_found && batches_ == cause.ready + (cause.talk.awaits_ready_for_query() ? 1U : 0U);
+}
+
+std::optional<Replayed> Replay::refusal(const SessionState& lost, const SessionState& next) {
+  if (first_run_.empty()) first_run_ = next.server_run();
+  if (attempts_ >= most_attempts) return Replayed::interrupted;
+  if (!is_countable_ || !next.has(ReplayFact::is_known)) return Replayed::forbidden;
+  // The server knows only its own work. A primary in between can have given the rows to another client.
+  if (lost.has(ReplayFact::row_locks) &&
+      (next.server_run() != first_run_ || next.position().timeline > lost.position().timeline + 1))
+    return Replayed::forbidden;
+  return std::nullopt;
+}
+
+std::string Replay::restore_request(const SessionState& lost,
+                                    std::optional<Position> needed) const {
+  return lost.replay_request(needed, batches_, executes_);
+}
+
+std::string Replay::begin() {
+  matched_ = 0;
+  ++attempts_;
+  return requests_.substr(0, answered_) + message('H');
+}
+
+bool Replay::matches(const Piece& piece) {
+  if (!std::string_view(answers_).substr(matched_).starts_with(piece.raw)) return false;
+  matched_ += piece.raw.size();
+  return true;
+}
+
+std::string Replay::describe_statement(const SessionState& lost) const {
+  const auto next = Framer().peek(std::string_view(answers_).substr(matched_), longest_message);
+  const Cause cause(requests_,
+                    std::string_view(answers_).substr(0, matched_ + (next ? next->raw.size() : 0)));
+  const auto before = lost.before_transaction();
+  std::map<std::string_view, std::string_view> parsed;
+  std::string_view text;
+  int number = 0;
+  char last = 0;
+  for (auto rest = std::string_view(requests_).substr(0, cause.size);
+       const auto request = Framer().peek(rest, longest_message);
+       rest.remove_prefix(request->raw.size())) {
+    if (!std::string_view("QPBF").contains(request->type)) continue;
+    if (std::exchange(last, request->type) != 'P' || last != 'B') ++number;
+    Reader fields(request->body);
+    if (last == 'B') fields.text();
+    text = last == 'F' ? "a function call" : fields.text();
+    if (const auto name = text; last == 'P')
+      text = parsed[name] = fields.text();
+    else if (last == 'B')
+      text = parsed.contains(name) ? parsed[name] : before.text_of_statement(name).value_or("");
+  }
+  return fmt::format("statement {}: {}", number, words_before_values(text));
+}
+
+}  // namespace router::proxy

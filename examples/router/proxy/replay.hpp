@@ -1,0 +1,54 @@
+// Decides whether a lost transaction runs again, and compares its new answers with those that the
+// client has got. This code has no socket and no clock. libspilo/module/outcome.md has the design.
+//
+// How to drive it. Ask why_no_replay() when the verdict is there. On each next server, ask
+// refusal(), send restore_request() and then begin(), and pass each answer to matches() until
+// is_complete(). Only then send further_requests(). After a difference, close the connection, and
+// settle() the open requests.
+#pragma once
+
+#include "proxy/transcript.hpp"
+#include "proxy/verdict.hpp"
+
+namespace router::proxy {
+
+// True if the client is in a transaction that the lost server has not committed.
+bool has_lost_transaction(const Conversation& conversation, const Evidence& evidence);
+// For such a transaction. None: it is to be replayed.
+std::optional<Replayed> why_no_replay(const Conversation& conversation,
+                                      const SessionState& state,
+                                      const Transcript& transcript,
+                                      const Loss& loss);
+
+class Replay {
+ public:
+  // The transcript has no gap.
+  explicit Replay(const Transcript& transcript);
+
+  // Why the replay must not begin on a server with the state `next`, if that is so.
+  std::optional<Replayed> refusal(const SessionState& lost, const SessionState& next);
+  // Restores the state from before the transaction, and lets the server refuse each effect of
+  // the replay: the client may still get 40001.
+  std::string restore_request(const SessionState& lost, std::optional<Position> needed) const;
+  // Returns the requests of which the client has an answer, or a part of one.
+  std::string begin();
+  std::string_view further_requests() const {
+    return std::string_view(requests_).substr(answered_);
+  }
+
+  // Takes the server's next message, unless that is a report.
+  bool matches(const Piece& piece);
+  bool is_complete() const { return matched_ == answers_.size(); }
+  // The number and the first words of the statement whose answer comes next.
+  std::string describe_statement(const SessionState& lost) const;
+
+ private:
+  std::string requests_, answers_;
+  std::size_t answered_ = 0, matched_ = 0;  // in bytes
+  std::uint32_t batches_ = 0, executes_ = 0;
+  bool is_countable_ = false;
+  int attempts_ = 0;
+  std::string first_run_;  // of a next server
+};
+
+}  // namespace router::proxy

@@ -1,0 +1,105 @@
+// The steps of a Relay that replays its lost transaction on the new server.
+#include "proxy/relay.hpp"
+
+namespace router::proxy {
+namespace {
+
+// A replay can wait for a lock of new work, and its caches are cold.
+constexpr Duration extra_time = std::chrono::seconds(10);
+
+}  // namespace
+
+// Returns false if the client is to get the usual outcome instead.
+bool Relay::plans_replay(const Evidence& evidence) {
+  if (!has_lost_transaction(conversation_, evidence)) return false;
+  if (const auto reason = why_no_replay(conversation_, backend_.state, transcript_, loss())) {
+    count_replay(*reason);
+    return false;
+  }
+
+  absence_->replay.emplace(transcript_);
+  auto conversation = conversation_;
+  auto state = backend_.state;
+  absence_->outcome = settle(conversation, state, "", evidence, loss()).if_closed;
+  return true;
+}
+
+std::string Relay::request_before_replay(Restoring& restoring) {
+  auto& replay = *absence_->replay;
+  if (const auto reason = replay.refusal(backend_.state, restoring.dial.backend.state))
+    throw FailedReplay{*reason};
+  return replay.restore_request(backend_.state, needed_position());
+}
+
+// Returns false if the connection ends with its server.
+bool Relay::continue_replay(Restoring& restoring) {
+  auto& replay = *absence_->replay;
+  auto& next = restoring.dial.backend;
+  if (!restoring.answer_due) {
+    const auto& ticket = absence_->ticket;
+    if (ticket && !ticket->may_begin() && !hub_.reached(hub_.replay_order.ends())) return true;
+    send_to_new_server(restoring, replay.begin());
+    restoring.answer_due = clock_now() + extra_time + 2 * (absence_->began - began_.transaction);
+  }
+
+  bool ends = false;
+  consume(next.framer, next.stream->in, longest_message, [&](const Piece& piece) {
+    if (replay.is_complete() || (ends = piece.type == last_word_message)) return false;
+    if (next.state.take(piece, restoring.talk.awaited_parse())) return true;
+    // The module ends a replay that must not go on.
+    if (ends_connection(piece))
+      throw FailedReplay{Replayed::forbidden, ServerError(piece.body).text};
+    if (!replay.matches(piece))
+      throw FailedReplay{Replayed::differs, replay.describe_statement(backend_.state)};
+    restoring.talk.from_server(piece);
+    if (piece.type == 'S') restoring.dial.login->answer(piece);
+    return true;
+  });
+
+  if (replay.is_complete()) {
+    restoring.answer_due.reset();
+    restoring.step = Restoring::Step::done;
+  } else if (next.stream->in.size() > longest_transcript) {
+    throw FailedReplay{Replayed::differs, replay.describe_statement(backend_.state)};
+  } else if (hub_.reached(*restoring.answer_due)) {
+    throw FailedReplay{Replayed::timeout, replay.describe_statement(backend_.state)};
+  }
+  return !ends;
+}
+
+// The end of the connection rolls the replay back. The next one gets a transaction that can only fail.
+void Relay::give_up_replay(const FailedReplay& failure) {
+  enter(Parked{0});
+  count_replay(failure.reason, failure.detail);
+  absence_->replay.reset();
+  settle_requests("", Evidence(std::in_place));
+}
+
+void Relay::count_replay(Replayed result, const std::string& detail) {
+  ++hub_.counts.replays.at(static_cast<std::size_t>(result));
+  if (result == Replayed::same) return;
+  log_line("LOG",
+           fmt::format("a transaction of role {} in database {} was lost with its server: {}{}",
+                       client_.identity.user,
+                       client_.identity.database,
+                       text_of(result).sentence,
+                       detail.empty() ? "" : " (" + detail + ")"));
+}
+
+// A session that has all its state waits for the replays of the others.
+bool Relay::may_go_on(Restoring& restoring) {
+  if (!absence_ || reads(service()) || goes_first()) return true;
+  leave_replay_order();
+  hub_.replay_order.note_new_work(clock_now());
+  if (hub_.reached(hub_.replay_order.ends())) return true;
+  restoring.turn.reset();
+  return false;
+}
+
+void Relay::leave_replay_order() {
+  if (!absence_ || !absence_->ticket) return;
+  absence_->ticket.reset();
+  hub_.review_soon();
+}
+
+}  // namespace router::proxy
