@@ -58,6 +58,11 @@ run() { # run NODES COMMAND…
     realpath "${own%/}/${CLUSTER##*/}" >>"$CLUSTER/cgroups"
   done
   sort -u -o "$CLUSTER/cgroups" "$CLUSTER/cgroups" # two controllers can share a directory
+  # Each machine gets the CPU weight of a few busy programs. With that of one for the whole cluster,
+  # other work on this host starves a leader until its lease expires.
+  while read -r own; do
+    [ ! -e "$own/cpu.shares" ] || echo $((($1 + 1) * 4096)) >"$own/cpu.shares"
+  done <"$CLUSTER/cgroups"
   # The environment is new: a proxy or a KUBECONFIG of the caller must not lead out of the cluster.
   env -i "PATH=$(dirname "$(kubernetes_program kube-apiserver)"):$PATH" "HOME=$CLUSTER" "KUBECONFIG=$CLUSTER/admin.conf" "NODES=$1" \
     "CLUSTER=$CLUSTER" "CLUSTER_DATA=$CLUSTER_DATA" "IMAGE_ROOT=${IMAGE_ROOT:-}" \

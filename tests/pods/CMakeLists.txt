@@ -9,9 +9,9 @@ if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
     set_tests_properties(pods_${part} PROPERTIES LABELS pods TIMEOUT 600 SKIP_RETURN_CODE 77)
   endforeach()
   list(TRANSFORM further PREPEND pods_)
-  # The nodes have cgroups of their own, so `nice` does not protect them from other tests, and a starved leader loses its lease.
   set_tests_properties(pods_story ${further} PROPERTIES FIXTURES_REQUIRED appliance RESOURCE_LOCK computing TIMEOUT 1800 COST 200)
-  set_property(TEST pods_story APPEND PROPERTY RESOURCE_LOCK containers)
+  # A Kubernetes of three nodes needs both cores at times. Beside other servers, either its leader or theirs would lose its lease.
+  set_tests_properties(pods_story PROPERTIES RUN_SERIAL TRUE)
   spilo_long(pods_clients pods_primaries pods_restore pods_rollout)
   spilo_soak(pods_backup pods_operator pods_demo pods_values pods_released pods_rollout_template pods_rollout_router)
 endif()
