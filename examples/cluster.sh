@@ -322,15 +322,14 @@ ROUTER_PID='' ROUTER_PORT=''
 admit_router() { sed -i "s/^  authentication:/&\n    router: {password: $1}/" "$WORK"/n?.yml; }
 # start_router: $BIN/spilo-router admits the role `app` on ROUTER_PORT.
 start_router() {
-  local status_port
   free_port ROUTER_PORT
-  free_port status_port
+  free_port ROUTER_STATUS_PORT
   (become env SPILO_ROUTER_ACCESS='host postgres app 127.0.0.1/32 scram-sha-256' \
     SPILO_ROUTER_RUN_DIR="$WORK/router" SPILO_ROUTER_SESSION_PORT="$ROUTER_PORT" \
-    SPILO_ROUTER_STATUS_LISTEN="127.0.0.1:$status_port" \
+    SPILO_ROUTER_STATUS_LISTEN="127.0.0.1:$ROUTER_STATUS_PORT" \
     "$BIN/spilo-router" "$WORK/n1.yml" >"$WORK/router.log" 2>&1 </dev/null) &
   ROUTER_PID=$!
-  wait_for 60 has_status "$status_port" /health || die "the router has not started"
+  wait_for 60 has_status "$ROUTER_STATUS_PORT" /health || die "the router has not started"
 }
 stop_router() {
   [ -z "$ROUTER_PID" ] || ! kill "$ROUTER_PID" 2>/dev/null || wait_for 30 gone "$ROUTER_PID"

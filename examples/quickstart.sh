@@ -122,14 +122,17 @@ ctl switchover --force
 wait_for 30 new_leader "$old" || die "no other node leads"
 tell "$since" "switchover from $old to $LEADER:"
 
-# Each client sets its number once. It logs that number, the row's number and the SQLSTATE of each INSERT.
+# Each client sets its number once. It logs that number, the row's number and the SQLSTATE of each COMMIT.
+# It pauses inside its transaction, so the kill hits nearly all clients there.
 statements() {
   local n=0
   echo "SET demo.client = $1;"
   until [ -e "$WORK/enough" ] || [ ! -d "$WORK" ]; do
     n=$((n + 1))
-    printf '%s\n' "INSERT INTO orders VALUES (current_setting('demo.client')::int, $n);" "\\echo $1 $n :SQLSTATE" || return 0
+    printf '%s\n' "BEGIN;" "SELECT count(*) + 1 AS n FROM orders WHERE client = $1 \\gset" \
+      "INSERT INTO orders VALUES (current_setting('demo.client')::int, :n);" || return 0
     nap 0.05
+    printf '%s\n' "COMMIT;" "\\echo $1 $n :SQLSTATE" || return 0
   done
 }
 clients=() password=$(random_password)
@@ -147,7 +150,7 @@ all_write() { # true if each client that has not stopped has rows on the present
 }
 await_clients() { wait_for 30 all_write "$(sql "$LEADER" 'SELECT now()')" || die "a client can't write: $(cat "$WORK"/client*.log)"; }
 
-title "12 clients insert rows through spilo-router, and the primary's whole node is killed with kill -9"
+title "12 clients run transactions through spilo-router, and the primary's whole node is killed with kill -9"
 sql "$LEADER" "CREATE ROLE app LOGIN PASSWORD '$password';
   CREATE TABLE orders (client int, n int, at timestamptz DEFAULT now()); GRANT ALL ON orders TO app"
 start_router
@@ -168,14 +171,16 @@ for client in {1..12}; do
   closed=$((closed + 1)) last=$(($(wc -l <"$WORK/client$client.answers") + 1))
   echo "$client $last $(grep -m1 -oP 'FATAL: +\K\w{5}' "$WORK/client$client.log" || echo none)" >>"$WORK/client$client.answers"
 done
+has_status "$ROUTER_STATUS_PORT" /metrics || die "the router does not answer"
+replayed=$(grep -oP 'replays_total\{outcome="same"} \K\d+' <<<"$HTTP_BODY")
 stop_router
 tell "$since" "$old killed, $LEADER leads:"
 
 sql "$LEADER" "SELECT client || ' ' || n FROM orders" | sort >"$WORK/rows"
 answered() { awk -v code="$1" '$3 ~ code { print $1, $2 }' "$WORK"/client*.answers | sort; }
-inserts=$(answered . | wc -l) successes=$(answered 00000 | wc -l) rolled_back=$(answered 40001 | wc -l)
+transactions=$(answered . | wc -l) successes=$(answered 00000 | wc -l) rolled_back=$(answered 40001 | wc -l)
 lost=$(comm -23 <(answered 00000) "$WORK/rows" | wc -l)
-# An application repeats an INSERT after 40001, so such a row would be doubled, too.
+# An application repeats a transaction after 40001, so such a row would be doubled, too.
 doubled=$(answered 40001 | sort - "$WORK/rows" | uniq -d | wc -l)
 [ $((lost + doubled)) = 0 ] || die "$lost rows are lost, and $doubled are doubled"
 
@@ -215,8 +220,9 @@ cat <<TEXT
 
 No acknowledged row was lost, and at no time did two nodes acknowledge rows. This needed no setting.
 
-The primary was killed under ${#clients[@]} plain psql clients, which never reconnect or retry. Of their $inserts INSERTs:
-  errors           $((inserts - successes)), of these $rolled_back with SQLSTATE 40001: rolled back, and safe to repeat
+The primary was killed under ${#clients[@]} plain psql clients, which never reconnect or retry. Of their $transactions transactions:
+  replayed         $replayed, which the router has run again on the new primary
+  errors           $((transactions - successes)), of these $rolled_back with SQLSTATE 40001: rolled back, and safe to repeat
   stopped scripts  $closed
   lost rows        $lost
   doubled rows     $doubled
