@@ -49,10 +49,14 @@ static bool leaves_in_order(void) {
 
 void say_last_word(void) {
   if (has_spoken) return;
-  if (shuts_down || are_rivals_stopped())
-    say(!leaves_in_order() ? CRASH_OF_ANOTHER : stop_terminates_work() ? TERMINATION : SHUTDOWN);
-  else if (!PostmasterIsAliveInternal())
-    say(END_OF_POSTMASTER);
+  if (!shuts_down && !are_rivals_stopped()) {
+    if (!PostmasterIsAliveInternal()) say(END_OF_POSTMASTER);
+  } else if (leaves_in_order()) {
+    say(stop_terminates_work() ? TERMINATION : SHUTDOWN);
+  } else {
+    // The router must take the end for a crash, and after a termination it must repeat nothing.
+    say(stop_terminates_work() ? POSSIBLE_CRASH_OF_OWN_WORKER : CRASH_OF_ANOTHER);
+  }
 }
 
 static void on_exit_of_process(int code, Datum unused) {

@@ -31,12 +31,14 @@ void expect_replay(StringInfo in) {
 static void end_replay(const char* cause) {
   ereport(FATAL,
           errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-          errmsg("the transaction was lost with its server, and can't be replayed: %s", cause));
+          errmsg("the transaction was lost with its server, and can't be replayed: %s", cause),
+          errhidestmt(true),
+          errhidecontext(true));
 }
 
 void forbid_replay(void) {
   this_transaction.replay_facts |= NO_REPLAY;
-  if (replays) end_replay("it would have an effect outside itself, or take a lock again");
+  if (replays) end_replay("it would commit, or do something else that must not happen twice");
 }
 
 void examine_command_for_replay(const Node* statement) {

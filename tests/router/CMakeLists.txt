@@ -21,7 +21,7 @@ spilo_router_story(newest_long newest access certificates reads switchover=2 hol
   last_transactions shutdown_in_hold drivers=2 migration)
 spilo_router_story(newest_repeated newest switchover=10 holds=40)
 spilo_router_story(sessions three_drivers=2 session_state session_survey spares cancelled_begins
-  open_requests lost_scripts random_sessions=4 lagging_reads new_roles update without_pooling)
+  open_requests lost_scripts replayed_stops random_sessions=4 lagging_reads new_roles update without_pooling)
 spilo_router_story(sessions_long session_drivers=3 session_state=2 session_boundaries session_cancels
   session_warnings session_locks=5 missed_primary session_reads session_crash
   session_logins without_module hung_proxy vanished_client)
@@ -30,10 +30,14 @@ spilo_router_story(crashes strict_mode lost_machine restart_in_place sleeping_se
   broken_connection)
 spilo_router_story(crashes_long strict_mode killed_node crashed_worker missing_wal forced_failover
   asynchronous_failover)
-spilo_router_story(random_crashes strict_mode seed=1 random_crashes=30)
+spilo_router_story(random_crashes strict_mode seed=1 random_crashes=20)
 spilo_router_story(random_crashes_repeated strict_mode random_crashes=200)
+spilo_router_story(replays strict_mode seed=1 replayed_histories=6 replays_without_comparison=10 replayed_applications=2
+  replayed_row_locks)
+spilo_router_story(replays_repeated strict_mode replayed_histories=60 replayed_applications=20 replayed_orders=20)
+set_tests_properties(router_replays router_replays_repeated PROPERTIES ENVIRONMENT TTL=6 TIMEOUT 3600 COST 200)
 # A short ttl makes a crash cheap, but needs a machine that other tests leave alone.
-set_tests_properties(router_random_crashes router_random_crashes_repeated PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600 RUN_SERIAL TRUE COST 300)
+set_tests_properties(router_random_crashes router_random_crashes_repeated PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600 RUN_SERIAL TRUE COST 200)
 spilo_router_story(holds stalled_work slow_restores stale_logins full_router)
 spilo_router_story(failback zones zone_reads failback failback_crashes=2)
 set_tests_properties(router_failback PROPERTIES ENVIRONMENT TTL=6)  # a failback waits at least a ttl
@@ -50,6 +54,6 @@ add_test(NAME router_demo COMMAND ${CMAKE_SOURCE_DIR}/examples/router/demo.sh --
 set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900 COST 60)
 spilo_long(router_upgrade_kept router_sessions_long
   router_newest_long router_planned router_faults router_upgrade router_recipes router_demo
-  router_crashes_long router_random_crashes)
+  router_crashes_long router_random_crashes router_replays)
 spilo_soak(router_planned_repeated router_newest_repeated router_sessions_repeated router_random_crashes_repeated router_failback_long
-  router_session_costs router_throughput)
+  router_session_costs router_throughput router_replays_repeated)

@@ -216,8 +216,11 @@ def killed_node() -> None:
 def crash_once(play: Callable[[Callable[[], object]], object], *before: Request) -> None:
     """A query that crashes its backend is not repeated."""
     crashes, culprit = int(do("count_crashes")), prepared([*before])
+    neighbours = [connect() for _ in range(3)]  # a busy backend can lose its last word
 
     def crash() -> None:
+        for neighbour in neighbours:
+            neighbour.send(query("SELECT 1") * 2000)
         culprit.send(query("SELECT crash(8)"))
         soon(lambda: do("count_crashes"), crashes + 1)
 
@@ -225,7 +228,8 @@ def crash_once(play: Callable[[Callable[[], object]], object], *before: Request)
     got = answers(culprit, 1)
     expect(bool(re.fullmatch(f"40001,[IE]|{UNKNOWN}", got)), True, got)
     expect(int(do("count_crashes")), crashes + 1, "crashes")
-    culprit.close()
+    for client in culprit, *neighbours:
+        client.close()
 
 
 def restart_in_place() -> None:

@@ -45,7 +45,7 @@ std::string query(const std::string& sql) {
 }
 
 // A statement is a letter and a digit for a cell: `b` begins, `r` reads, `w` adds and returns, `u` only
-// adds, `f` fails if the cell is even, and `c` commits. It follows libspilo/module/outcome.md.
+// adds, `f` fails if the cell is even, and `commit` commits. It follows libspilo/module/outcome.md.
 struct Server {
   explicit Server(Cells& stored) : committed(stored), cells(stored) {}
 
@@ -58,11 +58,11 @@ struct Server {
   void run(const std::string& requests) {
     each_piece(requests, [&](const Piece& piece) {
       if (skips && piece.type != 'S') return true;
-      if (piece.type == 'P') parsed = piece.body.substr(1, 2);
+      if (piece.type == 'P') parsed = piece.body.substr(1);
       if (piece.type == 'P' || piece.type == 'B') answer(piece.type == 'P' ? '1' : '2');
       if (piece.type == 'E') skips = !execute(parsed);
       for (auto rest = piece.type == 'Q' ? piece.body : ""; rest.size() > 2 && execute(rest);)
-        rest.remove_prefix(3);
+        rest.remove_prefix(rest.find(';') + 1);
       if (piece.type == 'S') skips = false;
       if (gets_ready_for_query(piece.type)) answer('Z', {status});
       return !has_ended;
@@ -71,7 +71,7 @@ struct Server {
 
   bool execute(std::string_view statement) {
     const char verb = statement[0];
-    auto& cell = cells.at(static_cast<std::size_t>(statement[1] - '0'));
+    auto& cell = cells.at(verb == 'c' ? 0 : static_cast<std::size_t>(statement[1] - '0'));
     if (verb == 'c' && status == 'T' && (has_ended = batches + executes > 0)) {
       wire += error_message("FATAL", "40001", "");
       return false;
@@ -145,13 +145,14 @@ struct Simulation : Session {
   std::string draw_requests() {
     std::vector<std::string> statements{"b0"};
     while (up_to(4) > 0) statements.push_back("rwuuf"[up_to(4)] + std::to_string(up_to(3)));
-    statements.emplace_back("c0");
+    statements.emplace_back("commit");
     std::string requests;
     for (std::size_t at = 0; at < statements.size();) {
       std::string text, batch;
       do {
         text += statements[at] + ';';
-        batch += message('P', '\0' + zero_ended(statements[at])) + message('B') + message('E') +
+        batch += message('P', '\0' + zero_ended(statements[at])) +
+                 message('B', std::string(2, '\0')) + message('E') +
                  (up_to(2) == 0 ? message('H') : "");
       } while (++at < statements.size() && up_to(2) == 0);
       requests += up_to(1) == 0 ? query(text) : batch + message('S');
@@ -207,18 +208,12 @@ struct Simulation : Session {
       if (!differs && !replay.is_complete()) return {Replayed::timeout, false};
 
       next.run(std::string(replay.further_requests()) + requests.substr(sent));
-      // The module has refused a commit in the request that the client has seen a part of.
-      if (next.has_ended) return {Replayed::forbidden, database == before && replay_had_part()};
       auto wanted = before;
       Server plain(wanted);
       plain.run(requests);
       answers += next.wire.substr(std::min(compared, next.wire.size()));
       return {Replayed::same, answers == plain.wire && database == wanted};
     }
-  }
-
-  bool replay_had_part() const {
-    return conversation.awaited() == 'Q' && conversation.shown().result;
   }
 
   std::mt19937 chance;
@@ -351,19 +346,20 @@ TEST_CASE("replay: a silent session is a suspect unless all sessions have ended"
   const Time now(100s);
   const auto with = [&](std::initializer_list<std::pair<LastWord, bool>> others) {
     Endings endings;
-    endings.note(none, false, now - 1min);
-    for (const auto& [word, was_running] : others) endings.note(word, was_running, now);
+    endings.note(none, true, now - 1min);
+    for (const auto& [word, was_calm] : others) endings.note(word, was_calm, now);
     return endings;
   };
-  CHECK(with({{none, true}}).is_suspect(1ms));
-  CHECK(with({{none, true}, {crash_of_another, false}}).is_suspect(1ms));
-  CHECK(with({{none, true}, {none, true}, {crash_of_another, false}}).is_suspect(1ms));
-  CHECK(!with({{none, true}, {none, true}}).is_suspect(1ms));
-  CHECK(!with({{none, true}, {none, false}, {crash_of_another, true}}).is_suspect(1ms));
-  CHECK(!with({{none, true}, {end_of_postmaster, false}}).is_suspect(199ms));
-  CHECK(with({{none, true}, {end_of_postmaster, false}}).is_suspect(200ms));
-  CHECK(!with({{none, false}}).is_suspect(std::nullopt));
-  CHECK(with({{none, false}, {crash_of_another, false}}).is_suspect(std::nullopt));
+  const std::pair busy(none, false), calm(none, true), survivor(crash_of_another, false);
+  CHECK(with({busy}).is_suspect(1ms));
+  CHECK(with({busy, busy}).is_suspect(1ms));
+  CHECK(with({busy, busy, busy, calm, survivor}).is_suspect(1ms));
+  CHECK(!with({busy, busy, busy}).is_suspect(1ms));
+  CHECK(!with({busy, calm}).is_suspect(1ms));
+  CHECK(!with({busy, {end_of_postmaster, false}}).is_suspect(199ms));
+  CHECK(with({busy, {end_of_postmaster, false}}).is_suspect(200ms));
+  CHECK(!with({calm}).is_suspect(std::nullopt));
+  CHECK(with({calm, survivor}).is_suspect(std::nullopt));
 }
 
 }  // namespace router::proxy::replay_test

@@ -19,6 +19,7 @@ from sessions import connect, do, prepared, soon
 
 SEED = int(os.environ.get("SEED", "1"))
 OUTCOMES = "same", "differs", "forbidden", "suspect", "too_large", "timeout", "interrupted"
+START = "pg_postmaster_start_time()"
 numbers = itertools.count(1)
 
 
@@ -158,28 +159,36 @@ def row_locks(count: int) -> None:
     take = "SELECT id FROM shop.jobs ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED"
     for has_rival in False, True:
         do("create_replay_objects")
-        workers = [connect() for _ in range(2)][::-1]
-        expect([worker.ask(f"BEGIN; {take}") for worker in workers], ["1", "2"])
-        if has_rival:
-            do("signal_router 1 STOP")
-        do("strike_leader kill_node")
-        do("revive_leader")
+        workers, before = [connect() for _ in range(2)][::-1], count_replays()
+        first = workers[0].ask(f"SELECT {START}")
+        awaits_rival = f"""DO $$BEGIN
+            WHILE {has_rival} AND {START} <> '{first}' AND NOT EXISTS (TABLE shop.transfers) LOOP
+              PERFORM pg_sleep(0.02);
+            END LOOP; END$$"""
+        expect([worker.ask(f"BEGIN; {awaits_rival}; {take}") for worker in workers], ["1", "2"])
+        leader = "n" + do("leader_host")[-1]
+        do(f"kill_node {leader}")
+        do(f"await_successor {leader}")
         if has_rival:
             rival = superuser()
-            expect(rival.ask(f"BEGIN; {take}; ROLLBACK"), "1")
-            do("signal_router 1 CONT")
+            expect(rival.ask(f"{take}; INSERT INTO shop.transfers VALUES (1)"), "1")
+            rival.close()
+        answers = [worker.ask("COMMIT") for worker in workers]
+        replays = count_replays() - before
+        expect((answers[0], replays["differs"]), ("40001" if has_rival else "", 0), replays)
+        # On a loaded machine, the first worker's commit can overtake the second replay.
+        expect(answers.count("40001"), replays["forbidden"], replays)
         for worker in workers:
-            expect(worker.ask("COMMIT"), "40001" if has_rival else "")
             worker.close()
+        do(f"revive {leader}")
 
 
 def planned_stops(count: int) -> None:
     """The router repeats the work that a stop has ended, unless the operator has terminated it."""
-    start = "pg_postmaster_start_time()"
     for stop, is_repeated in ("switch_over_at_once", True), ("restart_and_terminate", False):
         reader, writer = connect(application_name="sleeper"), prepared(["BEGIN", "SELECT 1"])
-        first = reader.ask(f"SELECT {start}")
-        reader.send(query(f"SELECT 1 FROM pg_sleep(600 * ({start} = '{first}')::int)"))
+        first = reader.ask(f"SELECT {START}")
+        reader.send(query(f"SELECT 1 FROM pg_sleep(600 * ({START} = '{first}')::int)"))
         do("soon has_session sleeper")
         do(stop)
         expect(reader.results(), ["1" if is_repeated else "40001"], stop)

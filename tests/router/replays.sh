@@ -4,7 +4,6 @@ check_replays() { CLIENTS=replays.py check_sessions "$1"; }
 create_replay_objects() { need sql "$LEADER" "$(<"$here/replay_objects.sql")"; }
 count_replays() { count_outcomes replays_total "$1"; }
 last_lost_transaction() { grep 'was lost with its server:' "$WORK/router1.log" | tail -n 1; }
-signal_router() { router_pids "$1" spilo-worker | xargs kill "-$2"; }
 restart_and_terminate() {
   need ctl edit-config --force -s postgresql.long_transaction_timeout=0
   operate restart --force --terminate demo "$LEADER"

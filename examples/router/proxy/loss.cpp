@@ -79,7 +79,9 @@ void Relay::leave_server(Absence::Cause cause) {
 
 // Without `word`, the connection has not ended.
 void Relay::lose_server(std::optional<LastWord> word, bool is_planned) {
-  if (word) run_->endings.note(*word, conversation_.awaited() != 0, clock_now());
+  const auto now = clock_now();
+  const bool was_calm = conversation_.awaited() == 0 && now - timing_.request > to_hear_others;
+  if (word) run_->endings.note(*word, was_calm, now);
   if (conversation_.within_answer()) throw Obstacle(Reason::server_lost, backend_.stream->failure);
   auto withheld = std::move(backend_.stream->in);
   leave_server(Absence::Cause::loss);
@@ -88,7 +90,7 @@ void Relay::lose_server(std::optional<LastWord> word, bool is_planned) {
   absence_->is_terminated = word == LastWord::termination;
   must_not_repeat_ |= absence_->is_terminated || word == LastWord::crash_of_worker;
   if (conversation_.in_transaction() && !transcript_.gap() && !reads(service()))
-    absence_->ticket.emplace(hub_.replay_order, began_.row_locks);
+    absence_->ticket.emplace(hub_.replay_order, timing_.row_locks);
 
   absence_->is_silent = word == LastWord::none && !absence_->was_idle;
   if (!absence_->is_silent) use_own_evidence();
@@ -97,9 +99,9 @@ void Relay::lose_server(std::optional<LastWord> word, bool is_planned) {
 void Relay::judge_silence() {
   if (!hub_.reached(absence_->began + to_hear_others)) return;
   absence_->is_silent = false;
-  must_not_repeat_ |= run_->endings.is_suspect(conversation_.awaited() != 0
-                                                   ? std::optional(absence_->began - began_.request)
-                                                   : std::nullopt);
+  must_not_repeat_ |= run_->endings.is_suspect(
+      conversation_.awaited() != 0 ? std::optional(absence_->began - timing_.request)
+                                   : std::nullopt);
   use_own_evidence();
 }
 

@@ -161,11 +161,13 @@ bool Relay::is_restored(Restoring& restoring) try {
 
   // After a replay, the rest of a long result waits until the session goes on.
   next.stream->flush(restoring.answer_due || next.stream->in.size() < buffer_size);
-  if (!runs || next.stream->ended) {
+  if (!runs || (next.stream->ended && !(compares() && restoring.answer_due))) {
     // The restore itself can be the cause.
     if (!absence_ || ++absence_->broken_restores > most_broken_restores)
       throw Obstacle(Reason::restore, "the new server has closed the connection");
     restoring.dial.retry("the server has closed the connection");
+  } else if (next.stream->ended) {
+    hub_.review_soon();  // continue_replay() looks for the last word
   } else if (!compares() && restoring.answer_due && hub_.reached(*restoring.answer_due)) {
     throw Obstacle(Reason::restore, "the server does not answer");
   }
@@ -281,6 +283,7 @@ bool Relay::take_restore_result(Restoring& restoring) {
   } else if (next.restore() == SessionState::Restore::done) {
     restoring.step = replays() ? replay : transaction;
     if (replays() && absence_->ticket) hub_.replay_order.note_answer(clock_now());
+    if (replays()) hub_.review_soon();
   } else {
     await_replay(restoring);
   }

@@ -119,8 +119,7 @@ void Relay::forward_requests() {
     if (order_ != Order::go && holds(piece)) return false;
     if (lost_) check_repetition(piece);
     if (!conversation_.unanswered()) sent_after_ = run_->position;
-    if (conversation_.awaited() == 0) began_.request = clock_now();
-    if (conversation_.at_safe_point()) began_ = {began_.request, began_.request};
+    if (conversation_.awaited() == 0) timing_.request = clock_now();
     conversation_.from_client(piece);
     transcript_.from_client(piece);
     note_passage();
@@ -223,10 +222,10 @@ void Relay::take_answer(const Piece& piece) {
     transcript_.from_server(piece, conversation_);
     client_.stream->out += piece.raw;
     if (piece.type != 'Z') return;
-    began_.request = last_answer_;
-    if (conversation_.status() == 'I') began_ = {last_answer_, last_answer_};
+    timing_.work += last_answer_ - std::exchange(timing_.request, last_answer_);
+    if (conversation_.status() == 'I') timing_ = {.request = last_answer_};
     if (backend_.state.has(ReplayFact::row_locks))
-      began_.row_locks = std::min(began_.row_locks, last_answer_);
+      timing_.row_locks = std::min(timing_.row_locks, last_answer_);
     note_passage();
     note_position();
     must_not_repeat_ &= conversation_.has_open_work();

@@ -203,9 +203,10 @@ class Relay final : public Task {
   Conversation conversation_;
   Transcript transcript_{hub_.transcript_memory};
   struct {
-    Time request{}, transaction{};
-    Time row_locks = Time::max();
-  } began_;
+    Time request{};         // since when the server has worked on a request, or has been idle
+    Time::duration work{};  // of the open transaction's earlier requests
+    Time row_locks = Time::max();  // since when that transaction has them
+  } timing_;
   Passage passage_;
   Stage stage_;
   Scheduler::Place place_{hub_.scheduler, *this};

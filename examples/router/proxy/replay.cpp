@@ -1,5 +1,6 @@
 #include "proxy/replay.hpp"
 
+#include "proxy/hints.hpp"
 #include "proxy/sql.hpp"
 
 namespace router::proxy {
@@ -28,17 +29,18 @@ struct Cause {
 
   void send(const Piece& request) {
     talk.from_client(request);
+    if (std::exchange(ends_batch, gets_ready_for_query(request.type))) last_batch = size;
     size += request.raw.size();
     if (request.type == 'E') ++executes;
-    if (!gets_ready_for_query(request.type)) return;
+    if (!ends_batch) return;
     ++batches;
     executes = 0;
   }
 
   Conversation talk;
-  std::size_t size = 0;
+  std::size_t size = 0, last_batch = 0;
   std::uint32_t batches = 0, ready = 0, executes = 0;
-  bool is_found = false;
+  bool is_found = false, ends_batch = false;
 };
 
 }  // namespace
@@ -63,6 +65,8 @@ Replay::Replay(const Transcript& transcript)
     : requests_(transcript.requests()), answers_(transcript.answers()) {
   const Cause cause(requests_, answers_);
   answered_ = cause.size;
+  if (cause.talk.awaited() != 0)
+    unfinished_ = requests_.substr(cause.last_batch, answered_ - cause.last_batch);
   batches_ = cause.batches;
   executes_ = cause.executes;
   // The server finds the end of the replay by its answers, so it must have skipped no Sync or Query.
@@ -72,8 +76,11 @@ Replay::Replay(const Transcript& transcript)
 
 std::optional<Replayed> Replay::refusal(const SessionState& lost, const SessionState& next) {
   if (first_run_.empty()) first_run_ = next.server_run();
-  if (attempts_ >= most_attempts) return Replayed::interrupted;
+  // A request that was running in two crashes never runs again.
+  if (attempts_ >= (unfinished_.empty() ? most_attempts : 1)) return Replayed::interrupted;
   if (!is_countable_ || !next.has(ReplayFact::is_known)) return Replayed::forbidden;
+  // Such a commit would not wait for the comparison, so the server would end the session.
+  if (commits_transaction(unfinished_, lost)) return Replayed::forbidden;
   // The server knows only its own work. A primary in between can have given the rows to another client.
   if (lost.has(ReplayFact::row_locks) &&
       (next.server_run() != first_run_ || next.position().timeline > lost.position().timeline + 1))
@@ -89,25 +96,24 @@ std::string Replay::restore_request(const SessionState& lost,
 std::string Replay::begin() {
   matched_ = 0;
   ++attempts_;
-  return requests_.substr(0, answered_) + message('H');
+  return std::string(requests_.substr(0, answered_)) + message('H');
 }
 
 bool Replay::matches(const Piece& piece) {
-  if (!std::string_view(answers_).substr(matched_).starts_with(piece.raw)) return false;
+  if (!answers_.substr(matched_).starts_with(piece.raw)) return false;
   matched_ += piece.raw.size();
   return true;
 }
 
 std::string Replay::describe_statement(const SessionState& lost) const {
-  const auto next = Framer().peek(std::string_view(answers_).substr(matched_), longest_message);
-  const Cause cause(requests_,
-                    std::string_view(answers_).substr(0, matched_ + (next ? next->raw.size() : 0)));
+  const auto next = Framer().peek(answers_.substr(matched_), longest_message);
+  const Cause cause(requests_, answers_.substr(0, matched_ + (next ? next->raw.size() : 0)));
   const auto before = lost.before_transaction();
   std::map<std::string_view, std::string_view> parsed;
   std::string_view text;
   int number = 0;
   char last = 0;
-  for (auto rest = std::string_view(requests_).substr(0, cause.size);
+  for (auto rest = requests_.substr(0, cause.size);
        const auto request = Framer().peek(rest, longest_message);
        rest.remove_prefix(request->raw.size())) {
     if (!std::string_view("QPBF").contains(request->type)) continue;

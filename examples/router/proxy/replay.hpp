@@ -22,7 +22,7 @@ std::optional<Replayed> why_no_replay(const Conversation& conversation,
 
 class Replay {
  public:
-  // The transcript has no gap.
+  // The transcript has no gap, and must stay as it is.
   explicit Replay(const Transcript& transcript);
 
   // Why the replay must not begin on a server with the state `next`, if that is so.
@@ -32,9 +32,7 @@ class Replay {
   std::string restore_request(const SessionState& lost, std::optional<Position> needed) const;
   // Returns the requests of which the client has an answer, or a part of one.
   std::string begin();
-  std::string_view further_requests() const {
-    return std::string_view(requests_).substr(answered_);
-  }
+  std::string_view further_requests() const { return requests_.substr(answered_); }
 
   // Takes the server's next message, unless that is a report.
   bool matches(const Piece& piece);
@@ -43,7 +41,9 @@ class Replay {
   std::string describe_statement(const SessionState& lost) const;
 
  private:
-  std::string requests_, answers_;
+  std::string_view requests_, answers_;
+  std::string_view
+      unfinished_;  // the start of a batch, if the client has a part of its last answer
   std::size_t answered_ = 0, matched_ = 0;  // in bytes
   std::uint32_t batches_ = 0, executes_ = 0;
   bool is_countable_ = false;

@@ -39,16 +39,23 @@ bool Relay::continue_replay(Restoring& restoring) {
     const auto& ticket = absence_->ticket;
     if (ticket && !ticket->may_begin() && !hub_.reached(hub_.replay_order.ends())) return true;
     send_to_new_server(restoring, replay.begin());
-    restoring.answer_due = clock_now() + extra_time + 2 * (absence_->began - began_.transaction);
+    const auto open =
+        conversation_.has_open_work() ? absence_->began - timing_.request : Time::duration();
+    restoring.answer_due = clock_now() + extra_time + 2 * (timing_.work + open);
   }
 
-  bool ends = false;
+  auto word = LastWord::none;
   consume(next.framer, next.stream->in, longest_message, [&](const Piece& piece) {
-    if (replay.is_complete() || (ends = piece.type == last_word_message)) return false;
+    if (replay.is_complete()) return false;
+    if (piece.type == last_word_message) word = last_word_in(piece.body);
+    if (word != LastWord::none) return false;
     if (next.state.take(piece, restoring.talk.awaited_parse())) return true;
-    // The module ends a replay that must not go on.
-    if (ends_connection(piece))
-      throw FailedReplay{Replayed::forbidden, ServerError(piece.body).text};
+    // The module ends a replay that must not go on. The text of another error can quote a value.
+    if (ends_connection(piece)) {
+      const ServerError error(piece.body);
+      throw FailedReplay{Replayed::forbidden,
+                         error.routine == "end_replay" ? error.text : "SQLSTATE " + error.code};
+    }
     if (!replay.matches(piece))
       throw FailedReplay{Replayed::differs, replay.describe_statement(backend_.state)};
     restoring.talk.from_server(piece);
@@ -59,12 +66,16 @@ bool Relay::continue_replay(Restoring& restoring) {
   if (replay.is_complete()) {
     restoring.answer_due.reset();
     restoring.step = Restoring::Step::done;
+  } else if (word == LastWord::termination) {
+    throw FailedReplay{Replayed::forbidden};
+  } else if (word == LastWord::crash_of_worker || (word == LastWord::none && next.stream->ended)) {
+    throw FailedReplay{Replayed::suspect};
   } else if (next.stream->in.size() > longest_transcript) {
     throw FailedReplay{Replayed::differs, replay.describe_statement(backend_.state)};
   } else if (hub_.reached(*restoring.answer_due)) {
     throw FailedReplay{Replayed::timeout, replay.describe_statement(backend_.state)};
   }
-  return !ends;
+  return word == LastWord::none;
 }
 
 // The end of the connection rolls the replay back. The next one gets a transaction that can only fail.
