@@ -227,3 +227,6 @@ spilo_soak(integration_upgrade_speed_etcd integration_upgrade_back_twice_etcd in
 foreach(phase check stop convert link start finish)
   major_upgrade(upgrade_killed_in_${phase} etcd "FROM=15;PHASES=${phase}" upgrade_killed)
 endforeach()
+
+# Repetitions: version 18 has the same consumers, and further scenarios upgrade a cluster on SQLite.
+spilo_soak(integration_consumers_on_17 integration_upgrade_sqlite)

@@ -9,30 +9,7 @@ source "$here/../support/install.sh"
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
 major=$(cut -d / -f 5 <<<"$PG_BIN")
-version=$(dpkg-query -W -f '${Version}' "postgresql-$major") ||
-  machine_lacks "a PostgreSQL server from Debian's packages"
-
-fetch_source() {
-  local work apt status
-  other_suite "$(. /etc/os-release && echo "$VERSION_CODENAME")" || return 1
-  # The machine's own sources include the security updates.
-  cp /etc/apt/sources.list.d/* /etc/apt/sources.list "$work/sources" 2>/dev/null
-  sed -i 's/^deb \(.*\)/&\ndeb-src \1/; s/^Types: .*/Types: deb deb-src/' "$work"/sources/*
-  "${apt[@]}" update >/dev/null 2>&1
-  "${apt[@]}" download "postgresql-server-dev-$major=$version" && dpkg -x ./*.deb package &&
-    "${apt[@]}" source --download-only "postgresql-$major=$version" &&
-    tar -xf postgresql-*.orig.tar.* --strip-components=1 --wildcards '*/src/test/regress'
-  status=$?
-  rm -rf "$work"
-  return $status
-}
-
-# This library needs the headers of the server's own minor version.
-build_test_library() {
-  cp "$PG_BIN"/../lib/{autoinc,refint}.so "$tests" &&
-    cc -shared -fPIC -O1 -w -fno-strict-aliasing -fwrapv -D_GNU_SOURCE \
-      -I "package/usr/include/postgresql/$major/server" "$tests/regress.c" -o "$tests/regress.so"
-}
+install_postgres_tests "$major"
 
 start() { # start NODE
   (become "$PG_BIN/postgres" -D "$WORK/$1/data" -p "${PG_PORT[$1]}" -k "$WORK" \
@@ -43,10 +20,8 @@ gives() { [ "$(sql primary "$2")" = "$1" ]; }
 
 cluster_create primary standby
 cd "$WORK" || exit 1
-tests=$WORK/src/test/regress
-fetch_source || skip "apt has no source package of PostgreSQL $version"
-need "the library of the tests" build_test_library
-[ "$(id -u)" != 0 ] || chown -R "$server_user" "$WORK/src"
+tests=$WORK/regress
+need "a copy of the tests" as_user cp -r "$postgres_tests/regress" "$tests"
 
 need "initdb" as_user "$PG_BIN/initdb" -N -A trust -U postgres -E UTF8 --locale=C \
   -D primary/data >/dev/null

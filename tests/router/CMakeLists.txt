@@ -49,6 +49,10 @@ set_tests_properties(router_session_costs router_throughput PROPERTIES RUN_SERIA
 spilo_router_story(upgrade upgrade session_state)
 spilo_router_story(upgrade_kept upgrade_kept)
 spilo_router_story(recipes drivers=5 migration recipes)
+# PostgreSQL's own tests. The second story has a switchover in each ninth test.
+spilo_router_story(postgres postgres_regress postgres_isolation)
+spilo_router_story(postgres_moved postgres_regress_moved=9 postgres_isolation_moved=9)
+spilo_long(router_postgres router_postgres_moved)
 
 add_test(NAME router_demo COMMAND ${CMAKE_SOURCE_DIR}/examples/router/demo.sh --build ${CMAKE_BINARY_DIR})
 set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900 COST 60)

@@ -18,6 +18,8 @@ if [[ " $* " = *" upgrade"* ]]; then
   PG_BIN=$majors_root/15/bin
 fi
 source "$here/../../examples/cluster.sh"
+# The download needs the machine's network.
+[[ " $* " != *" postgres_"* ]] || install_postgres_tests "$(cut -d / -f 5 <<<"$PG_BIN")"
 source "$here/../integration/network.sh"
 source "$here/setup.sh"
 source "$here/crashes.sh"
@@ -26,6 +28,7 @@ source "$here/failback.sh"
 source "$here/features.sh"
 source "$here/holds.sh"
 source "$here/pools.sh"
+source "$here/postgres_tests.sh"
 source "$here/recipes.sh"
 source "$here/replays.sh"
 source "$here/sessions.sh"

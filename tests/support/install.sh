@@ -299,6 +299,33 @@ install_headers_of_servers() {
   done
 }
 
+# install_postgres_tests MAJOR: unpacks PostgreSQL's regression and isolation tests from the source
+# package of the installed server, and sets `postgres_tests`. Skips the calling test if it fails.
+install_postgres_tests() {
+  local major=$1 version
+  version=$(dpkg-query -W -f '${Version}' "postgresql-$major") ||
+    machine_lacks "a PostgreSQL server from Debian's packages"
+  postgres_tests=$consul_cache/postgres-tests-$version
+  unpack_from "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$postgres_tests" \
+    unpack_postgres_tests "the tests of PostgreSQL $version"
+  [ -d "$postgres_tests" ] || missing_from_debian "the source of PostgreSQL $version"
+}
+# The library of the tests needs the headers of the server's own minor version.
+unpack_postgres_tests() {
+  # The machine's own sources include the security updates.
+  cp /etc/apt/sources.list.d/* /etc/apt/sources.list sources
+  sed -i 's/^deb \(.*\)/&\ndeb-src \1/; s/^Types: .*/Types: deb deb-src/' sources/*
+  "${apt[@]}" update
+  "${apt[@]}" download "postgresql-server-dev-$major=$version" && dpkg -x ./*.deb package &&
+    "${apt[@]}" source --download-only "postgresql-$major=$version" && mkdir root &&
+    tar -xf postgresql-*.orig.tar.* -C root --strip-components=3 --wildcards \
+      '*/src/test/regress' '*/src/test/isolation' &&
+    cp "/usr/lib/postgresql/$major/lib"/{autoinc,refint}.so root/regress &&
+    cc -shared -fPIC -O1 -w -fno-strict-aliasing -fwrapv -D_GNU_SOURCE -o root/regress/regress.so \
+      -I "package/usr/include/postgresql/$major/server" root/regress/regress.c &&
+    chmod -R a+rX root
+}
+
 # The driver `pg` is only unpacked, because its package conflicts with a Node.js that is not Debian's.
 node_pg_root=$consul_cache/node-pg
 install_node_pg() { unpack_from bookworm "$node_pg_root" unpack_node_pg "the driver pg for Node.js"; }
