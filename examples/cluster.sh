@@ -3,6 +3,7 @@
 # The script that sources this file sets:
 #   BIN               directory of spilod, spilo-guard, the server modules and spilo-writer
 #   STORE             name of a file in stores/, without .sh
+#   STORE_NICE        if it is set, the nice value of the store's server
 #   SCOPE             name of the cluster to which the next new nodes belong (demo); several clusters can share WORK and the store
 #   REPLICATION_SETTINGS  empty for libspilo's defaults. If it is not set, the cluster is asynchronous, as most tests need it
 # The functions below set WORK (directory of all files), NODES, and for each node REST_PORT, PG_PORT and SPILOD (process id of the agent).
@@ -139,7 +140,10 @@ has_status() { PATIENCE=2 http GET "$1" "$2" && [ "$HTTP_STATUS" = 200 ]; }
 store_has_server() { declare -F store_run >/dev/null; }
 store_start() {
   store_has_server || return 0
-  (store_run >>"$WORK/store.log" 2>&1 </dev/null) &
+  (
+    [ -z "${STORE_NICE:-}" ] || renice -n "$STORE_NICE" -p "$BASHPID"
+    store_run
+  ) >>"$WORK/store.log" 2>&1 </dev/null &
   STORE_PID=$!
   disown $!
   wait_for 120 store_ready || die "$store_title did not start: $(tail -n 5 "$WORK/store.log")"

@@ -13,8 +13,10 @@ fence_round() { # fence_round [SETTING=VALUE…]
   [ "$MODE" != quorum ] || synchronous=quorum
   [ "$MODE" != strict ] || strict=true
   say "mode: $MODE"
-  # Most rounds end with a rewind, which copies all WAL segments.
-  [ ${#NODES[@]} != 0 ] || { WAL_SEGMENT_MB=1 start_cluster && RETURNED_AT=$SECONDS; }
+  # Most rounds end with a rewind, which copies all WAL segments. A standby gives up a revocation
+  # that the store does not take in time, so the store must not wait for a CPU.
+  [ ${#NODES[@]} != 0 ] ||
+    { WAL_SEGMENT_MB=1 STORE_NICE=-10 start_cluster && RETURNED_AT=$SECONDS; }
   for setting in "ttl=$TTL" failsafe_mode=true fast_failover=true silence_timeout=0 "synchronous_mode=$synchronous" "synchronous_mode_strict=$strict" "$@"; do
     options+=(-s "$setting")
   done
@@ -215,24 +217,23 @@ scenario_fence_orphan() {
 }
 
 # A firewall makes the standbys take a healthy leader for dead. The leader may take its key again
-# before a standby does. A revocation has two seconds, and after three the leader gives the lock
-# away. So a slow store gets further rounds.
+# before a standby does.
 scenario_fence_firewall() {
-  local attempt
+  fence_round
+  agents_remember
+  before_failure
+  # After a late renewal, the leader has the standbys' promises. They revoke no lock for that ttl.
+  has_no_promise() { [ -z "$(value_of "$1" failsafe_mode_is_active)" ]; }
+  none_has_promised() { has_no_promise "$REPLICA" && has_no_promise "$OTHER"; }
+  need "no promise is open" soon none_has_promised
+  refuse_standbys
   decided() { standby_leads || { logged_in_round "$OLD" "taking it again" && leader_is "$OLD"; }; }
-  for attempt in 1 2 3; do
-    fence_round
-    agents_remember
-    before_failure
-    refuse_standbys
-    need "a node takes the lock" soon decided
-    mend "$OLD"
-    end_round
-    logged_in_round "$OLD" "giving the lock away" || break
-    say "no revocation took effect in attempt $attempt"
-  done
+  need "a node takes the lock" soon decided
   check "a standby has revoked the lock" was_revoked
-  if [ "$LEADER" = "$OLD" ]; then say "$OLD has taken its key again"; else voters_fenced; fi
+  check "the leader has not released it" eval '! logged_in_round "$OLD" "giving the lock away"'
+  if standby_leads; then voters_fenced; else say "$OLD has taken its key again"; fi
+  mend "$OLD"
+  end_round
 }
 
 # The same firewall also hides the store. So the old leader does not see the revocation, and runs as a primary until its lease expires.
