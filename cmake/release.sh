@@ -103,6 +103,7 @@ check_versions
 choose_engine
 helm=$(kubernetes_program helm) || fail "helm is not in the PATH; install Helm"
 install_packages "${wheel_packages[@]}" rpm
+add_final_19
 for major in "${released_majors[@]}"; do install_server_headers "$major"; done
 
 # The files get their final place together, so a failed run leaves no incomplete release.

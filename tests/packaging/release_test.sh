@@ -45,6 +45,7 @@ expected+=("spilo-$version-linux-$cpu.spdx.json")
 diff <(sha256sum -c SHA256SUMS | sort) <(printf '%s: OK\n' "${expected[@]}" | sort) || die "the release has other files or checksums"
 ls -l
 
+! has_final_19 "$headers_root" || released_majors+=(19)
 for major in "${released_majors[@]}"; do
   dpkg-deb -c spilo_*.deb | grep >/dev/null "/spilo-module-$major.so" || die "the package has no module for PostgreSQL $major"
 done

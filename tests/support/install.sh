@@ -208,10 +208,12 @@ unpack_newer() {
 }
 # In these suites, apt often finds no set of packages that can be installed together. So this function only follows the dependencies.
 unpack_next() {
-  local packages
+  local packages version
+  version=$(apt-cache "${apt[@]:1}" policy postgresql-19 | awk '$1 == "Candidate:" { print $2 }')
   mapfile -t packages < <(apt-cache "${apt[@]:1}" depends --recurse --important -o APT::Cache::ShowOnlyFirstOr=true postgresql-19 |
     awk '/^(lib|zlib1g$)/ && !/perl|systemd-shared|^libpq5$/')
-  unpack_programs usr/lib/postgresql/19/bin "$next_root" "${packages[@]}" postgresql-19 postgresql-client-19 libpq5/experimental
+  unpack_programs usr/lib/postgresql/19/bin "$next_root" "${packages[@]}" \
+    postgresql-19 postgresql-client-19 "libpq5=$version"
 }
 # unpack_programs BIN DIRECTORY PACKAGE…: the programs in BIN use the C library and the other libraries of their own release, because those of this
 # machine's release may be too old.
@@ -275,9 +277,8 @@ headers_of_package() { # headers_of_package APT_COMMAND…
 headers_of_this_release() {
   [ "$cpu" = "$(uname -m)" ] && headers_of_package apt-get -q -o APT::Sandbox::User=
 }
-# The headers of a beta version fit only the same build, and the tests take 19 from Debian.
 headers_of_conda() {
-  [ "$major" -lt 19 ] && micromamba create -y -q --no-deps -p "$PWD/conda" -c conda-forge \
+  micromamba create -y -q --no-deps -p "$PWD/conda" -c conda-forge \
     --platform "linux-${cpu#x86_}" "libpq=$major" && mv conda/include/server headers
 }
 headers_of_other_release() {
@@ -289,6 +290,25 @@ headers_of_other_release() {
   "${apt[@]}" update && headers_of_package "${apt[@]}"
 }
 released_majors=(13 14 15 16 17 18) # the packages have a module for each of them
+# Adds 19 to released_majors if conda-forge or Debian has its final headers. These replace the
+# unpacked headers and server of a prerelease, which fit only each other.
+add_final_19() {
+  local offered become=() status=0
+  [ "$(id -u)" = 0 ] || become=(sudo)
+  if ! has_final_19 "$headers_root"; then
+    offered=$(mktemp -d)
+    headers_root=$offered install_server_headers 19 >/dev/null && has_final_19 "$offered" ||
+      status=1
+    "${become[@]}" rm -rf "$offered"
+    [ $status = 0 ] || return 0
+    "${become[@]}" rm -rf "$headers_root"/*/19 "$next_root"
+  fi
+  released_majors+=(19)
+}
+has_final_19() { # has_final_19 HEADERS_ROOT
+  grep -qs '^#define PG_VERSION "19\.' \
+    {"$1/$(uname -m)/19",/usr/include/postgresql/19/server}/pg_config.h
+}
 # Installs the headers of each version below /usr/lib/postgresql. Only the newest one must succeed.
 install_headers_of_servers() {
   local program major
@@ -335,17 +355,20 @@ unpack_node_pg() {
   for file in *.deb; do dpkg -x "$file" root || return 1; done
 }
 
-# install_postgres_major MAJOR: installs this version of PostgreSQL, unless it is there already. Says why if it fails. Version 19 comes from Debian's
-# experimental, and the others from conda-forge. Their programs contain their own path, so they are installed in place.
+# install_postgres_major MAJOR: installs this version of PostgreSQL, unless it is there already.
+# Says why if it fails. It comes from conda-forge, and 19 from Debian while conda-forge lacks it.
+# The programs contain their own path, so they are installed in place.
 majors_root=$consul_cache/majors
-major_programs() { if [ "$1" = 19 ]; then echo "$next_root/usr/lib/postgresql/19/bin"; else echo "$majors_root/$1/bin"; fi; }
+major_programs() {
+  if [[ $1 = 19 && -d $next_root ]]; then echo "$next_root/usr/lib/postgresql/19/bin"
+  else echo "$majors_root/$1/bin"; fi
+}
 install_postgres_major() {
-  if [ "$1" = 19 ]; then
+  [[ $1 = 19 && -d $next_root ]] || install_from_conda "$majors_root/$1" "postgresql=$1" || {
+    [ "$1" = 19 ] || return 1
     unpack_from experimental "$next_root" unpack_next "PostgreSQL 19"
     "$(major_programs 19)/postgres" --version
-    return
-  fi
-  install_from_conda "$majors_root/$1" "postgresql=$1"
+  }
 }
 # install_from_conda DIRECTORY PACKAGE…: installs packages of conda-forge, unless they are there
 # already. Says why if it fails.
