@@ -6,7 +6,7 @@ endfunction()
 
 # The cases of access_test.cpp need no API server. All other cases share one.
 spilo_test(kubernetes_tests SOURCES access_test.cpp conformance_test.cpp credentials_test.cpp layout_test.cpp store_test.cpp
-           LIBS spilo_open_store spilo_testing LABELS unit ARGS --source-file=*/access_test.cpp)
+           LIBS spilo_open_store spilo_testing LABELS kubernetes ARGS --source-file=*/access_test.cpp)
 target_compile_definitions(kubernetes_tests PRIVATE SPILO_KUBE_API_SERVER="${CMAKE_SOURCE_DIR}/examples/kube_api_server.sh")
 with_kubernetes(store 120 "" $<TARGET_FILE:kubernetes_tests> --source-file-exclude=*/access_test.cpp --test-case-exclude=*long*)
 with_kubernetes(store_long 200 "" $<TARGET_FILE:kubernetes_tests> --test-case=*long*)

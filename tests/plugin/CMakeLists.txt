@@ -8,7 +8,7 @@ add_library(pgstore_objects OBJECT ${pgstore})
 target_include_directories(pgstore_objects PRIVATE ${PROJECT_SOURCE_DIR}/libspilo/include)
 target_link_libraries(pgstore_objects PUBLIC PostgreSQL::PostgreSQL)
 spilo_test(conformance_pgstore SOURCES pgstore_test.cpp LIBS pgstore_objects spilo_open_store spilo_testing
-           LABELS conformance TIMEOUT 900 COST 50)
+           LABELS adapter TIMEOUT 900 COST 50)
 spilo_long(conformance_pgstore)
 
 # plugin_test(NAME ENVIRONMENT COMMAND…): runs the command with pgstore, which is built outside the tree.

@@ -1,6 +1,6 @@
 # Tests of the Helm chart, and of the appliance in Pods. examples/kubernetes/cluster.sh starts a Kubernetes for each of them.
 if(SPILO_BUILD_PROGRAMS)
-  spilo_test(rollout_tests SOURCES rollout_test.cpp LIBS spilo_rollout_core LABELS unit)
+  spilo_test(rollout_tests SOURCES rollout_test.cpp LIBS spilo_rollout_core LABELS pods)
 endif()
 if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
   set(further backup clients operator primaries demo values released restore rollout rollout_template rollout_router)

@@ -5,7 +5,7 @@ add_test(NAME setup_files COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/files_test.sh $<TA
 set_tests_properties(setup_files PROPERTIES LABELS unit TIMEOUT 300)
 add_test(NAME setup_defaults COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/defaults_test.sh $<TARGET_FILE_DIR:spilo_setup>)
 set_tests_properties(setup_defaults PROPERTIES LABELS unit)
-spilo_basic(setup_files setup_defaults NEEDS spilo_setup spilo_appliance spilod)
+spilo_basic(setup_files NEEDS spilo_setup spilod)
 
 function(spilo_setup_story name)
   add_test(NAME setup_${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/story.sh $<TARGET_FILE_DIR:spilo_setup> ${ARGN})
