@@ -338,7 +338,8 @@ def logins(count: int) -> None:
     changed.ask("ALTER ROLE changes PASSWORD 'y'")
     do("switch_with_md5_and_socket")
     expect(plain.ask("SELECT 1"), "1")
-    expect("57P01" in (got := outcome(lambda: changed.ask("SELECT 1"))) and "login" in got, True)
+    got = outcome(lambda: changed.ask("SELECT 1"))
+    expect("57P01" in got and "can't log in again" in got, True, got)
 
 
 def new_roles(count: int) -> None:
