@@ -55,6 +55,7 @@ static void on_startup(void) {
   attach_rivals();
   attach_process_ids();
   attach_wal_senders();
+  attach_client_rules();
   LWLockRelease(AddinShmemInitLock);
 }
 
@@ -76,7 +77,9 @@ static int on_sender_message(char type, const char* body, size_t length) {
   return on_message(type, body, length);
 }
 
+// The client's name comes first, so that the user's libraries see it, too.
 static void on_login(Port* port, int status) {
+  take_routed_client(port, status);
   if (previous.login) previous.login(port, status);
   if (!am_walsender || status != STATUS_OK) return;
   admit_wal_sender(port->application_name);

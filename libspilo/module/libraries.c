@@ -11,14 +11,15 @@
 
 static const char parameter[] = "shared_preload_libraries";
 
-static struct config_generic* find_parameter(void) {
+struct config_generic* find_setting(const char* name) {
 #if PG_VERSION_NUM >= 160000
-  return find_option(parameter, false, false, ERROR);
+  return find_option(name, false, true, ERROR);
 #else
   struct config_generic** all = get_guc_variables();
 
-  while (strcmp((*all)->name, parameter) != 0) ++all;
-  return *all;
+  for (int at = GetNumConfigOptions(); at-- > 0;)
+    if (strcmp(all[at]->name, name) == 0) return all[at];
+  return NULL;
 #endif
 }
 
@@ -57,7 +58,7 @@ static void take_value_from_files(struct config_generic* setting) {
 }
 
 void load_configured_libraries(void) {
-  struct config_generic* setting = find_parameter();
+  struct config_generic* setting = find_setting(parameter);
 
   if (setting->source != PGC_S_ARGV) return;
   take_value_from_files(setting);

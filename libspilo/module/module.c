@@ -32,6 +32,9 @@ void _PG_init(void) {
                           NULL,
                           NULL,
                           NULL);
+  audit_init();
+  client_init();
+  client_rules_init();
   lease_init();
   gate_init();
   rivals_init();

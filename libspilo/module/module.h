@@ -19,6 +19,38 @@ static inline bool ends_transaction(XactEvent event) {
 // ---- libraries.c
 // Loads the shared_preload_libraries of the configuration files.
 extern void load_configured_libraries(void);
+// NULL: the server has no such parameter.
+extern struct config_generic* find_setting(const char* name);
+
+// ---- digest.c
+#define DIGEST_LENGTH 32
+extern void compute_hmac(
+    const void* key, size_t key_length, const char* text, size_t length, uint8* out);
+extern char* digest_as_text(const uint8* digest);
+
+// ---- audit.c
+// Call this after the user's libraries have set their hooks, and before the module does.
+extern void audit_init(void);
+extern void audit_restored_setting(const char* name, const char* value);
+
+// ---- client_rules.c
+// What a router has signed about its client.
+typedef struct RoutedClient {
+  const char* router;   // its address
+  bool is_checked;      // the router's role has spilo.checks_clients
+  const char* address;  // empty: the client is on the router's machine
+  const char* port;
+  bool has_tls, has_certificate_of_role;
+  const char* root_certificate;  // a digest; empty: the client has no certificate
+} RoutedClient;
+extern void client_rules_init(void);
+extern void attach_client_rules(void);
+// `port` has the client's address.
+extern void check_routed_client(Port* port, const RoutedClient* client);
+
+// ---- client.c
+extern void client_init(void);
+extern void take_routed_client(Port* port, int status);
 
 // ---- wire.c
 extern const PQcommMethods* previous_methods;

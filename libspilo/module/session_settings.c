@@ -245,6 +245,12 @@ const char* describe_settings(StringInfo out, bool is_first) {
   return obstacle;
 }
 
+// The audit comes first, because the setting itself can switch it off.
+static void restore_setting(const char* name, const char* value, GucContext context) {
+  audit_restored_setting(name, value);
+  SetConfigOption(name, value, context, PGC_S_SESSION);
+}
+
 void restore_settings(StringInfo in) {
   const Oid session_user = pq_getmsgint(in, 4), role = pq_getmsgint(in, 4);
   const GucContext context = superuser_arg(GetAuthenticatedUserId()) ? PGC_SUSET : PGC_USERSET;
@@ -255,16 +261,14 @@ void restore_settings(StringInfo in) {
     const bool is_set = pq_getmsgbyte(in) != 0;
     const char* value = get_text(in);
     if (is_set)
-      SetConfigOption(name, value, context, PGC_S_SESSION);
+      restore_setting(name, value, context);
     else  // This check creates the parameter, unless a library has reserved its prefix.
       set_config_option(name, NULL, context, PGC_S_SESSION, GUC_ACTION_SET, false, DEBUG5, false);
   }
 
   // The roles come last, because they may lack the right to make the settings above.
   if (session_user != GetSessionUserId())
-    SetConfigOption(
-        "session_authorization", GetUserNameFromId(session_user, false), context, PGC_S_SESSION);
+    restore_setting("session_authorization", GetUserNameFromId(session_user, false), context);
   if (role != GetCurrentRoleId())
-    SetConfigOption(
-        "role", OidIsValid(role) ? GetUserNameFromId(role, false) : "none", context, PGC_S_SESSION);
+    restore_setting("role", OidIsValid(role) ? GetUserNameFromId(role, false) : "none", context);
 }

@@ -20,6 +20,8 @@ spilo_module_test(loading 20 ${loading} libraries private_copy by_hand backup ab
 spilo_module_test(answers 30 ${answers})
 spilo_module_test(restarts 10 ${answers} restarts.py)
 spilo_module_test(consumers 10 ${answers} consumers.py)
+spilo_module_test(clients 5 ${answers} clients.py)
+spilo_module_test(clients_on_18 5 ${with_major} 18 ${answers} clients.py)
 spilo_module_test(upgrade_check 10 ${with_major} 15 ${loading} upgrade_check)
 spilo_module_test(build 5 ${CMAKE_CURRENT_SOURCE_DIR}/build.sh ${CMAKE_SOURCE_DIR})
 get_target_property(modules spilo_module MANUALLY_ADDED_DEPENDENCIES)
