@@ -133,6 +133,10 @@ TEST_CASE("doctor: variants of a healthy primary") {
                   {"2", "hostssl", "all", "", "md5", true}};
     CHECK(found() == "hba-superuser ");
   }
+  SUBCASE("pg_hba does not apply to the routers' clients") {
+    server.only_logs_clients = true;
+    CHECK(found() == "hba-router ");
+  }
   SUBCASE("the replicas copy a logical slot, unless use_slots is off") {
     server.slots = {{"capture", "app", "pgoutput"}};
     CHECK(found() == "");

@@ -78,6 +78,7 @@ inline constexpr Check example_password{"example-password"};
 inline constexpr Check login_refused{"login-refused"};
 inline constexpr Check hba_trust{"hba-trust"};
 inline constexpr Check hba_superuser{"hba-superuser"};
+inline constexpr Check hba_router{"hba-router"};
 
 inline constexpr Check wal_archive{"wal-archive"};
 inline constexpr Check backup{"backup"};

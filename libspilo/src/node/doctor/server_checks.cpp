@@ -142,6 +142,16 @@ void check_hba(Findings& out, const ServerFacts& server) {
   }
 }
 
+void check_clients_of_routers(Findings& out, const ServerFacts& server) {
+  if (!server.only_logs_clients) return;
+  out.add(check::hba_router,
+          fmt::format("The server admits clients of the routers although pg_hba.conf refuses them. "
+                      "Such logins since its start: {}.",
+                      server.logged_clients.empty() ? "none" : server.logged_clients),
+          "Let postgresql.pg_hba admit those that you need. Then run `spiloctl edit-config -p "
+          "spilo.client_rules=enforce`.");
+}
+
 // Names the next step, in the order in which a running cluster can take them.
 void check_encryption(Findings& out, const pg::PgOptions& options, const ServerFacts& server) {
   if (std::ranges::all_of(split_list(options.listen), is_local_host)) return;
@@ -233,6 +243,7 @@ void check_server(Findings& out,
   check_connections(out, server);
   check_alter_system(out, server);
   check_hba(out, server);
+  check_clients_of_routers(out, server);
   check_encryption(out, options, server);
   if (!status.node || !status.cluster || !status.cluster->config)
     return out.skip(check::server,

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <chrono>
+#include <span>
 
 #include "base/passwords.hpp"
 #include "base/scram.hpp"
@@ -12,15 +13,19 @@
 namespace spilo::pg {
 using namespace std::chrono_literals;
 
-// A role for routers, and the one function that this role may call.
+struct RouterFunction {
+  const char* name;
+  const char* columns;
+  const char* query;  // {} stands for is_refused_role
+};
+
+// A role for routers, and the functions that this role may call.
 struct RouterRole {
   // In postgresql.authentication. The setting spilo.KEY marks the role: unlike a comment, only a
   // superuser can give it to a role.
   const char* key;
   Credentials PgOptions::* account;
-  const char* function;
-  const char* columns;
-  const char* query;
+  std::span<const RouterFunction> functions;
 
   std::string is_marked() const {
     return fmt::format("EXISTS (SELECT FROM unnest(rolconfig) s WHERE s LIKE 'spilo.{}=%')", key);
@@ -35,7 +40,7 @@ constexpr int unfinished_database_mark = 0x7370696c;
 constexpr const char* router_database_mark = "Created by libspilo for its routers";
 
 // Raise this number after a change of the function or grants. Existing clusters then get them, too.
-constexpr int router_objects_version = 3;
+constexpr int router_objects_version = 4;
 
 constexpr const char* router_names_sql = R"(
 SELECT (SELECT NOT {is_ours} FROM pg_roles WHERE rolname = {role}),
@@ -74,18 +79,22 @@ FROM pg_authid a
 WHERE rolcanlogin AND rolpassword IS NOT NULL AND coalesce(rolvaliduntil >= now(), true)
   AND NOT {})";
 
-constexpr RouterRole router_roles[] = {{"router",
-                                        &PgOptions::router,
-                                        "spilo.logins()",
-                                        "username text, secret text, valid_until timestamptz",
-                                        admitted_logins_sql},
-                                       {"proxy",
-                                        &PgOptions::proxy,
-                                        "spilo.refused_roles()",
-                                        "username text",
-                                        "SELECT rolname::text FROM pg_authid a WHERE {}"}};
+// A router of 0.5.0 would give PgBouncer an empty password, so spilo.logins() lacks these roles.
+constexpr const char* all_logins_sql = R"(
+SELECT rolname::text, coalesce(rolpassword, '')
+FROM pg_authid a
+WHERE rolcanlogin AND coalesce(rolvaliduntil >= now(), true) AND NOT {})";
 
-// The first block disables the role of an earlier username.
+constexpr RouterFunction functions_of_router[] = {
+    {"spilo.logins()", "username text, secret text, valid_until timestamptz", admitted_logins_sql},
+    {"spilo.all_logins()", "username text, secret text", all_logins_sql}};
+constexpr RouterFunction functions_of_proxy[] = {
+    {"spilo.refused_roles()", "username text", "SELECT rolname::text FROM pg_authid a WHERE {}"}};
+constexpr RouterRole router_roles[] = {{"router", &PgOptions::router, functions_of_router},
+                                       {"proxy", &PgOptions::proxy, functions_of_proxy}};
+
+// The first block disables the role of an earlier username. If an earlier release has created such a
+// role, applications can rely on a pg_hba that does not apply to them: see module/client.md.
 constexpr const char* router_objects_sql = R"(
 DO $$ DECLARE earlier name; BEGIN
   FOR earlier IN SELECT rolname FROM pg_roles WHERE {is_ours} LOOP
@@ -93,6 +102,9 @@ DO $$ DECLARE earlier name; BEGIN
   END LOOP;
 END $$;
 {verb} ROLE {role} LOGIN;
+SELECT set_config('spilo.checks_clients', (NOT EXISTS (SELECT FROM pg_roles
+  WHERE {is_ours} AND 'spilo.checks_clients=true' <> ALL (rolconfig)))::text, true);
+ALTER ROLE {role} SET spilo.checks_clients FROM CURRENT;
 ALTER ROLE {role} SET spilo.{key} = {stamp};
 GRANT CONNECT ON DATABASE {database} TO {role};
 
@@ -110,11 +122,14 @@ CREATE SCHEMA IF NOT EXISTS spilo;
 CREATE TABLE IF NOT EXISTS spilo.privileged_logins (username name PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS spilo.served AS SELECT NULL::timestamptz AS server_start;
 GRANT SELECT, UPDATE ON spilo.served TO {role};
+GRANT USAGE ON SCHEMA spilo TO {role};
+)";
+
+constexpr const char* router_function_sql = R"(
 CREATE OR REPLACE FUNCTION {function} RETURNS TABLE ({columns})
   LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
   AS {query};
 REVOKE ALL ON FUNCTION {function} FROM PUBLIC;
-GRANT USAGE ON SCHEMA spilo TO {role};
 GRANT EXECUTE ON FUNCTION {function} TO {role};
 )";
 
@@ -123,18 +138,22 @@ std::string router_objects(const RouterRole& kind,
                            bool role_exists,
                            const std::string& rewind,
                            const std::string& stamp) {
-  const auto query =
-      fmt::format(fmt::runtime(kind.query), fmt::format(is_refused_role, sql_literal(rewind)));
-  return fmt::format(router_objects_sql,
-                     fmt::arg("is_ours", kind.is_marked()),
-                     fmt::arg("key", kind.key),
-                     fmt::arg("function", kind.function),
-                     fmt::arg("columns", kind.columns),
-                     fmt::arg("database", router_database),
-                     fmt::arg("verb", role_exists ? "ALTER" : "CREATE"),
-                     fmt::arg("role", sql_identifier(role)),
-                     fmt::arg("stamp", sql_literal(stamp)),
-                     fmt::arg("query", sql_literal(query)));
+  auto sql = fmt::format(router_objects_sql,
+                         fmt::arg("is_ours", kind.is_marked()),
+                         fmt::arg("key", kind.key),
+                         fmt::arg("database", router_database),
+                         fmt::arg("verb", role_exists ? "ALTER" : "CREATE"),
+                         fmt::arg("role", sql_identifier(role)),
+                         fmt::arg("stamp", sql_literal(stamp)));
+  const auto is_refused = fmt::format(is_refused_role, sql_literal(rewind));
+  for (const auto& [name, columns, query] : kind.functions)
+    sql +=
+        fmt::format(router_function_sql,
+                    fmt::arg("function", name),
+                    fmt::arg("columns", columns),
+                    fmt::arg("role", sql_identifier(role)),
+                    fmt::arg("query", sql_literal(fmt::format(fmt::runtime(query), is_refused))));
+  return sql;
 }
 
 }  // namespace
@@ -235,7 +254,7 @@ Async<void> RouterAccess::provide_role(const RouterRole* kind, Credentials accou
                                     fmt::arg("stamp", sql_literal(stamp)),
                                     fmt::arg("role", sql_literal(account.username)),
                                     fmt::arg("key", kind->key),
-                                    fmt::arg("function", kind->function),
+                                    fmt::arg("function", kind->functions.back().name),
                                     fmt::arg("is_ours", kind->is_marked()));
   const auto role = co_await (*session)->query(question, deadline());
   if (role.has_error()) co_return role.error();

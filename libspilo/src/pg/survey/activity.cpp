@@ -21,19 +21,20 @@ SELECT pg_advisory_lock(1936746860, 8))";
 constexpr const char* backends_sql = R"(
 WITH parts AS (
   SELECT classid::int8 & 16777215 AS pid, classid::int8 >> 24 AS part, objid::int8 AS value,
-    CASE WHEN classid::int8 & 8388608 > 0 THEN pid END AS sleeps_at
+    CASE WHEN classid::int8 & 8388608 > 0 THEN pid END AS sleeps_at, pid AS link
   FROM pg_locks JOIN pg_database d ON d.oid = database
   WHERE locktype = 'advisory' AND objsubid = 2 AND classid::int8 >> 24 < 8
     AND datname = '{database}' AND {trusted}
 ), clients AS (
-  SELECT pid, sleeps_at, max(value) FILTER (WHERE part = 6) AS role_id,
+  SELECT pid, sleeps_at, max(link) AS link, max(value) FILTER (WHERE part = 6) AS role_id,
     max(value) FILTER (WHERE part = 7) AS database_id,
     max(value) FILTER (WHERE part = 5) AS port, coalesce(
     host('0.0.0.0'::inet + max(value) FILTER (WHERE part = 0)),
     host(string_agg(to_hex(value >> 16) || ':' || to_hex(value & 65535), ':' ORDER BY part)
          FILTER (WHERE part BETWEEN 1 AND 4)::inet),
     'local') AS address
-  FROM (SELECT pid, sleeps_at, part, max(value) AS value FROM parts GROUP BY 1, 2, 3) p
+  FROM (SELECT pid, sleeps_at, part, max(value) AS value, max(link) AS link
+        FROM parts GROUP BY 1, 2, 3) p
   GROUP BY pid, sleeps_at
   HAVING count(*) FILTER (WHERE part BETWEEN 1 AND 4) IN (0, 4)
 )
@@ -43,7 +44,8 @@ SELECT coalesce(json_agg(r), '[]') FROM ((
       AS application,
     coalesce(c.address, host(client_addr), CASE WHEN client_port < 0 THEN 'local' END) AS client,
     CASE WHEN c.pid IS NULL THEN nullif(client_port, -1) ELSE nullif(c.port, 0) END AS port,
-    CASE WHEN c.pid IS NOT NULL THEN coalesce(host(client_addr), 'local') END AS router,
+    (SELECT coalesce(host(l.client_addr), 'local') FROM pg_stat_get_activity(c.link) l
+     WHERE c.link IS NOT NULL) AS router,
     state, upper(substring(query FROM '^\s*([A-Za-z]{{1,12}})\M')) AS statement,
     floor(extract(epoch FROM greatest(clock_timestamp(), xact_start) - xact_start))::int8
       AS transaction_seconds,

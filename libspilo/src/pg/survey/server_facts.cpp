@@ -54,6 +54,11 @@ SELECT json_build_object(
             user_name && ARRAY['all', session_user::text] AND
             (auth_method <> 'reject' OR 'all' = ANY(database)) AS superuser
      FROM pg_hba_file_rules WHERE type <> 'local') r),
+  'logged_clients', current_setting('spilo.logged_clients', true),
+  'only_logs', EXISTS (SELECT FROM pg_roles, unnest(rolconfig) s
+     WHERE rolcanlogin AND s ~ '^spilo[.](router|proxy)=' AND
+           CASE current_setting('spilo.client_rules', true) WHEN 'log' THEN true
+             WHEN 'auto' THEN 'spilo.checks_clients=true' <> ALL (rolconfig) END),
   'slots', (SELECT json_agg(r) FROM pg_replication_slots r WHERE NOT temporary)))";
 
 ServerFacts::Slot slot_in(const json::Value& row) {
@@ -79,6 +84,8 @@ ServerFacts server_facts_in(const json::Value& answer) {
   out.archives = answer.get_bool("archives");
   out.has_restore_command = answer.get_bool("restores");
   out.synchronous_commit = answer.get_string("commit", "on");
+  out.only_logs_clients = answer.get_bool("only_logs");
+  out.logged_clients = answer.get_string("logged_clients");
   out.fsync = answer.get_bool("fsync");
   out.full_page_writes = answer.get_bool("full_page_writes");
   out.max_replication_slots = static_cast<std::size_t>(answer.get_int("max_slots").value_or(0));

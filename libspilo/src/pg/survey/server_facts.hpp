@@ -50,6 +50,9 @@ struct ServerFacts {
   // output_plugin_libraries. No value: this version admits every plugin.
   std::optional<std::vector<std::string>> admitted_plugins;
   std::vector<std::string> altered = {};  // the parameters that ALTER SYSTEM has set
+  // The server admits the routers' clients although pg_hba.conf refuses them.
+  bool only_logs_clients = false;
+  std::string logged_clients = {};  // some of these clients
 };
 
 // Reads the data directory, so it may wait for the disk. Empty: no server runs.
