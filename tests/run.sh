@@ -104,6 +104,7 @@ if [ "$(count_tests build "${selected[@]}" -L '^basic$')" != "$count" ]; then
   install_packages "${full_packages[@]}"
   [ "$level" = full ] || install_packages "${long_packages[@]}"
   [ "$level" = full ] || install_node_pg
+  [ "$level" = full ] || install_pgaudit
   # If one of the following fails, the tests that need it are skipped. tests/support/skip.sh tells when that fails the run.
   install_newer
   for major in 15 18; do install_postgres_major "$major" || true; done

@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "proxy/secrets.hpp"
-#include "sockets.hpp"
 
 namespace router {
 namespace {
@@ -106,15 +105,11 @@ void ListedClient::clear() {
   client_list().sleepers.erase(this);
 }
 
-void ListedClient::set(const Endpoint& server, int process, int socket) {
+void ListedClient::set(const Endpoint& server, int process, const Peer& client) {
   ClientLocks locks;
-  SocketAddress peer;
-  if (process > 0 && process < first_group && ::getpeername(socket, peer.get(), &peer.size) == 0) {
-    const auto address = peer.ip_bytes();
-    locks = locks_of_address(address, process);
-    // Both kinds of IP addresses have their port at the same place.
-    const auto port = reinterpret_cast<const sockaddr_in*>(peer.get())->sin_port;
-    locks.emplace(key_of(port_or_count, process), address.empty() ? 0 : ntohs(port));
+  if (process > 0 && process < first_group) {
+    locks = locks_of_address(client.address, process);
+    locks.emplace(key_of(port_or_count, process), client.port);
   }
   const std::lock_guard lock(client_list().mutex);
   client_list().sleepers.erase(this);

@@ -7,6 +7,7 @@
 #include <string>
 #include <utility>
 
+#include "access.hpp"
 #include "routing.hpp"
 
 namespace router {
@@ -30,8 +31,8 @@ class ListedClient {
   ListedClient& operator=(const ListedClient&) = delete;
   ~ListedClient() { clear(); }
 
-  // `process` on `server` serves the client at the other end of `socket`.
-  void set(const Endpoint& server, int process, int socket);
+  // `process` on `server` serves this client.
+  void set(const Endpoint& server, int process, const Peer& client);
   void set_sleeping(Sleeper sleeper);
   void clear();
 };

@@ -25,8 +25,17 @@ constexpr const char* and_state =
     "ELSE pg_current_wal_flush_lsn() END - '0/0'";
 constexpr const char* server_start = "encode(timestamptz_send(pg_postmaster_start_time()), 'hex')";
 constexpr const char* digest_of_logins =
-    "SELECT sha256(textsend(concat(array_agg(l ORDER BY username)))) FROM ({}) l";
+    "SELECT sha256(textsend(concat(array_agg(l ORDER BY username, secret)))) FROM ({}) l";
 constexpr const char* admitted_logins = "SELECT username, secret FROM spilo.logins()";
+// An agent of release 0.5 does not create this function, which also has the roles without a password.
+constexpr const char* all_logins = "SELECT username, secret FROM spilo.all_logins()";
+constexpr const char* has_all_logins =
+    "SELECT has_function_privilege(to_regprocedure('spilo.all_logins()'), 'EXECUTE')";
+// One snapshot, so that a new role does not appear before its groups.
+constexpr const char* with_memberships =
+    "SELECT *, false FROM ({}) l UNION ALL SELECT m.rolname::text, g.rolname::text, true "
+    "FROM pg_auth_members JOIN pg_roles m ON m.oid = member JOIN pg_roles g ON g.oid = roleid";
+constexpr const char* router_key = "current_setting('spilo.router_key', true)";
 constexpr const char* refused_logins = "SELECT username, '' AS secret FROM spilo.refused_roles()";
 // An agent of release 0.4 does not create this table, so it can appear while a link is open.
 constexpr const char* has_served_table =
@@ -240,6 +249,8 @@ class Link::Observer {
     about_server_.clear();
 
     report_.address = {session.address(), orders_.member.endpoint.port};
+    report_.router_key = session.query(fmt::format("SELECT {}", router_key)).at(0).at(0);
+    has_all_logins_ = false;
     report_.seen.hold_limit.reset();
     report_.no_terminate = false;
     report_.survey = 0;
@@ -263,19 +274,21 @@ class Link::Observer {
     std::optional<std::int64_t> earlier;
     report_.connection_limit =
         std::atol(session.query(proxy::connection_limit_sql).at(0).at(0).c_str());
-    const auto question = fmt::format("SELECT {}{}, {}, {}, ({}), {}",
+    const auto question = fmt::format("SELECT {}{}, {}, {}, ({}), {}, {}",
                                       is_lock_free(Lock::hold),
                                       and_state,
                                       is_lock_free(Lock::survey),
                                       is_lock_free(Lock::clients),
                                       proxy::connections_sql,
-                                      server_start);
+                                      server_start,
+                                      router_key);
     while (!orders_.closed) {
       show_work(restores(), session);
       refresh_logins(session);
       if (report_.others_restore) report_.others_restore = do_others_work(false, session);
       session.show_rotation(orders_.account);
       const auto row = session.query(question).at(0);
+      report_.router_key = row.at(7);
       const auto handover = report_.handover;
       if (is_notified(session) || row.at(0) != "t") return;
       if (report_.handover != handover) continue;  // a hold may have begun during its query
@@ -499,12 +512,21 @@ class Link::Observer {
   }
 
   void read_logins(Session& session) try {
-    const auto* list = orders_.account.has_store ? admitted_logins : refused_logins;
+    const bool has_store = orders_.account.has_store;
+    if (has_store && !has_all_logins_) has_all_logins_ = session.is_true(has_all_logins);
+    const auto list = fmt::format(with_memberships,
+                                  !has_store        ? refused_logins
+                                  : has_all_logins_ ? all_logins
+                                                    : admitted_logins);
     const auto digest = session.query(fmt::format(digest_of_logins, list)).at(0).at(0);
     if (report_.logins && digest == digest_) return;
-    Logins logins;
-    for (const auto& row : session.query(list)) logins[row.at(0)] = row.at(1);
-    report_.logins = std::make_shared<const Logins>(std::move(logins));
+    Roles roles;
+    for (const auto& row : session.query(list))
+      if (row.at(2) == "t")
+        roles.memberships.emplace(row.at(0), row.at(1));
+      else
+        roles.logins.emplace(row.at(0), row.at(1));
+    report_.logins = std::make_shared<const Roles>(std::move(roles));
     digest_ = digest;
     about_logins_.clear();
   } catch (const std::runtime_error& error) {
@@ -529,7 +551,7 @@ class Link::Observer {
         before.others_restore != report_.others_restore || before.logins != report_.logins ||
         before.resumption != report_.resumption || before.survey != report_.survey ||
         before.role_question != report_.role_question || before.shortages != report_.shortages ||
-        before.handover != report_.handover)
+        before.handover != report_.handover || before.router_key != report_.router_key)
       shared_->on_change();
   }
 
@@ -571,6 +593,7 @@ class Link::Observer {
   Time last_change_ = clock_now();
   Time next_logins_{}, earliest_logins_{};
   std::string digest_;
+  bool has_all_logins_ = false;
   bool unsurveyed_ = false;  // the session has that lock, and names no stuck session
   bool busy_ = false;        // the session has that lock
   std::string stamp_;        // the second key of the session's lock WORKING; empty: it has none

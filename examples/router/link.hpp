@@ -24,11 +24,12 @@ class Link {
     long free_connections = 0;
     long shortages = 0;  // counts the observations with fewer free ones than reserve()
     long reserve() const { return std::clamp(connection_limit / 10, 1L, 16L); }
-    std::string start;                     // of the server that has reached seen.position
-    int hold = 0;                          // counts the holds
-    std::shared_ptr<const Logins> logins;  // only from the leader
-    long role_question = 0;                // the last one before `logins` was read
-    Endpoint address;                      // the one of `addresses` that has answered
+    std::string start;                    // of the server that has reached seen.position
+    int hold = 0;                         // counts the holds
+    std::shared_ptr<const Roles> logins;  // only from the leader
+    std::string router_key;               // see Upstream
+    long role_question = 0;               // the last one before `logins` was read
+    Endpoint address;                     // the one of `addresses` that has answered
     int survey = 0;  // the number of the running one, unique among all links; 0: none
     std::shared_ptr<const proxy::Handover> handover;  // that the last survey has announced
     // About the last hold:

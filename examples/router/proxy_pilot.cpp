@@ -18,6 +18,7 @@ proxy::Upstream upstream_of(const Link::Report& report, bool alive) {
                          .used = report.connection_limit - report.free_connections,
                          .reserve = report.reserve(),
                          .shortages = report.shortages};
+  server.router_key = report.router_key;
   if (!report.addresses.empty() && !report.addresses.contains(server.address))
     server.address = *report.addresses.begin();
   if (report.seen.status == Observation::Status::primary) {
@@ -37,7 +38,7 @@ proxy::Upstream upstream_of(const Link::Report& report, bool alive) {
 void ProxyPilot::follow(const Routes& routes,
                         const Reports& reports,
                         const Endpoints& alive,
-                        std::shared_ptr<const Logins> logins) {
+                        std::shared_ptr<const Roles> logins) {
   plan_.routes = routes;
   plan_.servers.clear();
   plan_.resuming = 0;
@@ -58,6 +59,8 @@ void ProxyPilot::follow(const Routes& routes,
   if (plan_.logins && plan_.tls && plan_.door == Door::unopened) plan_.door = Door::open;
   plan_.access = settings_.rules;
   plan_.needs_certificate = !settings_.cafile.empty();
+  plan_.load_balancers = settings_.load_balancers;
+  plan_.logs_logins = settings_.log_logins;
   plan_.max_clients = settings_.max_clients;
   plan_.pool_size = settings_.session_pool_size;
   proxy_.follow(plan_);

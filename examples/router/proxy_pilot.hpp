@@ -18,7 +18,7 @@ class ProxyPilot {
   void follow(const Routes& routes,
               const Reports& reports,
               const Endpoints& alive,
-              std::shared_ptr<const Logins> logins);
+              std::shared_ptr<const Roles> logins);
   // Applies to later connections. Logs a failure, and keeps the earlier files then.
   void use_tls_files(const Values& files);
 

@@ -43,6 +43,8 @@ constexpr Key router_keys[] = {
     {"certfile", "", "certificate for TLS with clients"},
     {"keyfile", "", "its key, unless certfile contains it"},
     {"cafile", "", "CA certificate; each client then needs a certificate"},
+    {"load_balancers", "", "addresses that must send a PROXY header to a session port"},
+    {"log_logins", "false", "logs each login on the session ports"},
     {"pool_size", "20", "transaction mode: connections for each role and database"},
     {"session_pool_size", "", "the same for the session ports; default: max_clients"},
     {"max_clients", "10000", "client connections for each port"},
@@ -427,8 +429,17 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
   settings.cafile = given.path("cafile");
   if (settings.certfile.empty() && !(settings.keyfile + settings.cafile).empty())
     given.refuse("certfile", "set together with keyfile or cafile");
-  settings.access = access_file(given.text("access"), !settings.certfile.empty());
+  if (given.flag("pooling"))
+    settings.access = access_file(given.text("access"), !settings.certfile.empty());
   settings.rules = std::make_shared<AccessRules>(given.text("access"), !settings.certfile.empty());
+  if (settings.rules->needs_certificates() && settings.cafile.empty())
+    given.refuse("cafile", "set for a rule with clientcert");
+  settings.log_logins = given.flag("log_logins");
+  try {
+    settings.load_balancers = networks_in(given.text("load_balancers"));
+  } catch (const std::runtime_error&) {
+    given.refuse("load_balancers", "a list of IP addresses, or of networks like 10.0.0.0/24");
+  }
 
   settings.policy.failover_timeout = given.time("failover_timeout", 1s, 1h);
   settings.policy.max_lag = given.bytes("max_lag");

@@ -51,9 +51,11 @@ struct Settings {
   Policy policy;
   std::vector<std::string> nodes;  // the origins of the agents' URLs
   std::string nodes_cafile, scope;
-  std::string access;                        // the text of PgBouncer's file
+  std::string access;                        // the text of PgBouncer's file, with pooling
   std::shared_ptr<const AccessRules> rules;  // the same for the proxy
   std::string certfile, keyfile, cafile;
+  std::vector<std::string> load_balancers;  // for Peer::is_in()
+  bool log_logins = false;
   int pool_size = 0, session_pool_size = 0, max_clients = 0;
   Duration shutdown_timeout{};
   std::string binary;

@@ -146,6 +146,11 @@ std::string SocketAddress::ip_bytes() const {
   return "";
 }
 
+// Both kinds of IP addresses have their port at the same place.
+int SocketAddress::port() const {
+  return family() == AF_UNIX ? 0 : ntohs(reinterpret_cast<const sockaddr_in*>(get())->sin_port);
+}
+
 std::string SocketAddress::name() const {
   if (family() == AF_UNIX)
     return reinterpret_cast<const char*>(&storage) + offsetof(sockaddr_un, sun_path);

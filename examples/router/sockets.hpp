@@ -22,6 +22,8 @@ struct SocketAddress {
   int family() const { return storage.ss_family; }
   // 4 or 16 bytes; none for a Unix socket.
   std::string ip_bytes() const;
+  // 0 for a Unix socket.
+  int port() const;
   // The path, or the address with its port.
   std::string name() const;
 

@@ -150,7 +150,7 @@ class Worker {
   }
 
   void write_logins() {
-    if (logins_ && !poolers_.empty()) credentials_.set_logins(*logins_);
+    if (logins_ && !poolers_.empty()) credentials_.set_logins(logins_->logins);
   }
 
   // The read port counts, too, because its clients move to the primary if no replica is left.
@@ -353,7 +353,7 @@ class Worker {
   long routers_ = 0;  // that took part in the last hold
 
   Credentials credentials_;
-  std::shared_ptr<const Logins> logins_;
+  std::shared_ptr<const Roles> logins_;
   long connection_limit_ = 0;
   Complaint about_demand_;
   Members members_;

@@ -2,7 +2,7 @@ if(NOT SPILO_BUILD_PROGRAMS)
   return()
 endif()
 spilo_test(router_tests SOURCES routing_test.cpp router_settings_test.cpp proxy_test.cpp verdict_test.cpp
-  stream_test.cpp replay_test.cpp
+  stream_test.cpp replay_test.cpp login_test.cpp
   LIBS spilo_router_proxy spilo::core LABELS unit)
 
 function(spilo_router_story name)
@@ -38,7 +38,10 @@ spilo_router_story(replays_repeated strict_mode replayed_histories=60 replayed_a
 set_tests_properties(router_replays router_replays_repeated PROPERTIES ENVIRONMENT TTL=6 TIMEOUT 3600 COST 200)
 # A short ttl makes a crash cheap, but needs a machine that other tests leave alone.
 set_tests_properties(router_random_crashes router_random_crashes_repeated PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600 RUN_SERIAL TRUE COST 200)
-spilo_router_story(holds stalled_work slow_restores stale_logins full_router)
+spilo_router_story(holds stalled_work slow_restores stale_logins full_router router_rules node_rules)
+spilo_router_story(audit audit)
+set_tests_properties(router_audit PROPERTIES COST 60 ENVIRONMENT TTL=6)
+spilo_long(router_audit)
 spilo_router_story(failback zones zone_reads failback failback_crashes=2)
 set_tests_properties(router_failback PROPERTIES ENVIRONMENT TTL=6)  # a failback waits at least a ttl
 spilo_router_story(failback_long zones failback_minutes=10)

@@ -346,13 +346,13 @@ TEST_CASE("proxy: the access rules see the name that the server will use") {
       "hostnossl all a 10.0.0.0/9 reject; host sameuser all all md5; local all \"all\" password",
       true);
   const Peer inside{"\x0a\x7f\0\1"s}, outside{"\x0a\x80\0\1"s};
-  CHECK(rules.method_for(inside, "a", "a") == Method::reject);
-  CHECK(rules.method_for({inside.address, true}, "a", "a") == Method::md5);
-  CHECK(rules.method_for(outside, "a", "a") == Method::md5);
-  CHECK(rules.method_for(outside, "b", "a") == Method::reject);
-  CHECK(rules.method_for({}, "a", "a") == Method::reject);
-  CHECK(rules.method_for({}, "a", "all") == Method::password);
-  CHECK(rules.method_for({}, "spilo_router", "all") == Method::reject);
+  CHECK(rules.demand_for(inside, "a", "a", {}).method == Method::reject);
+  CHECK(rules.demand_for({inside.address, true}, "a", "a", {}).method == Method::md5);
+  CHECK(rules.demand_for(outside, "a", "a", {}).method == Method::md5);
+  CHECK(rules.demand_for(outside, "b", "a", {}).method == Method::reject);
+  CHECK(rules.demand_for({}, "a", "a", {}).method == Method::reject);
+  CHECK(rules.demand_for({}, "a", "all", {}).method == Method::password);
+  CHECK(rules.demand_for({}, "spilo_router", "all", {}).method == Method::reject);
   CHECK(!inside.is_private());
 }
 

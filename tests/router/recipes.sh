@@ -71,7 +71,7 @@ step_recipes() {
 
   router_start 3 n1
   router_start 4 n2
-  recipe 'listen routers' | sed s/:6434/:6432/ >"$WORK/haproxy.cfg"
+  recipe 'listen routers' | sed 's/:6434/:6432/; s/ send-proxy-v2//' >"$WORK/haproxy.cfg"
   recipe vrrp_instance >"$WORK/keepalived.conf"
   helper haproxy haproxy -f "$WORK/haproxy.cfg"
   start_keepalived n1

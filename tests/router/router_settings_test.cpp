@@ -97,14 +97,22 @@ TEST_CASE("router: a wrong setting is refused with its cure") {
   const Values cases = {
       {"acces: []", "--help"},
       {"access: []", "has no rule"},
-      {"access: ['host all +staff all reject']", "can't have a group"},
+      {"access: ['host all +staff all reject']", "pooled ports can't enforce a group"},
+      {"access: ['host all all samenet reject']", "pooled ports can't enforce samenet"},
+      {"access: ['hostssl all all all md5 clientcert=verify-full'], certfile: c, cafile: c",
+       "pooled ports can't enforce clientcert"},
+      {"access: ['hostssl all all all md5 clientcert=verify-ca'], certfile: c", "cafile"},
+      {"access: ['host all all all md5 clientcert=verify-ca']", "type hostssl"},
+      {"access: ['host all @staff all reject']", "list the names"},
+      {"access: ['host +staff all all reject']", "list the names"},
+      {"load_balancers: all", "a list of IP addresses"},
       {"access: ['host samerole all all reject']", "list the names"},
       {"access: ['host all all office.example reject']", "not a network"},
       {"access: ['host all all 10.0.0.0/33 reject']", "not a network"},
       {"access: ['host all all 10.0.0.0/ md5']", "not a network"},
       {R"(access: ['host "a all all md5', 'host b" all all md5'])", "five fields"},
       {"access: ['host all all all trust']", "the method must be"},
-      {"access: ['host all all all md5 clientcert=1']", "five fields"},
+      {"access: ['host all all all md5 clientcert=1']", "only the options"},
       {"access: ['hostssl all all all md5']", "certfile"},
       {"write_port: 0", "from 1 to 65535"},
       {"read_port: 6432", "other ports"},
@@ -236,7 +244,7 @@ TEST_CASE("router: the versions of PgBouncer that lose SCRAM keys are known") {
 TEST_CASE("router: no role can damage the list of logins") {
   const Logins odd = {{"a\" \"b\n\"c", "x"}, {" ", "y"}};
   CHECK(parse_logins(logins_file(odd)) == odd);
-  CHECK(with_revoked({{"kept", "new"}, {"long", std::string(5000, 'x')}},
+  CHECK(with_revoked({{"kept", "new"}, {"ldap", ""}, {"long", std::string(5000, 'x')}},
                      {{"kept", "old"}, {"gone", "old"}},
                      "?") == Logins{{"kept", "new"}, {"gone", "?"}, {"pgbouncer", "?"}});
 }

@@ -18,7 +18,8 @@ full_packages=(clang-22 libclang-rt-22-dev clang-tidy-22 clang-format-22 shellch
   mmdebstrap less nano systemd-container etcd-client "${pod_packages[@]}")
 # Only for tests with the label `long`.
 long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java libhikaricp-java python3-psycopg nodejs keepalived
-  golang-github-lib-pq-dev python3-asyncpg python3-django python3-sqlalchemy rpm rpmlint valgrind)
+  golang-github-lib-pq-dev python3-asyncpg python3-django python3-sqlalchemy rpm rpmlint valgrind
+  slapd)
 
 is_installed() {
   case "$1" in
@@ -354,6 +355,11 @@ unpack_node_pg() {
   "${apt[@]}" download node-pg node-split2 node-xtend || return 1
   for file in *.deb; do dpkg -x "$file" root || return 1; done
 }
+
+# pgaudit is only unpacked, so that other tests do not find it in the server's directory.
+pgaudit_root=$consul_cache/pgaudit
+install_pgaudit() { unpack_from bookworm "$pgaudit_root" unpack_pgaudit pgaudit; }
+unpack_pgaudit() { "${apt[@]}" download postgresql-15-pgaudit && dpkg -x ./*.deb root; }
 
 # install_postgres_major MAJOR: installs this version of PostgreSQL, unless it is there already.
 # Says why if it fails. It comes from conda-forge, and 19 from Debian while conda-forge lacks it.

@@ -1,6 +1,9 @@
 #include "proxy/arrival.hpp"
 
+#include <sys/socket.h>
+
 #include "proxy/admission.hpp"
+#include "proxy/balancer.hpp"
 #include "proxy/cancel.hpp"
 #include "proxy/relay.hpp"
 
@@ -15,17 +18,19 @@ constexpr std::size_t most_proven = 10'000;
 
 }  // namespace
 
-Arrival::Arrival(Hub& hub, Service service, FileDescriptor socket, std::string address)
+Arrival::Arrival(Hub& hub, Service service, FileDescriptor socket, Peer peer)
     : hub_(hub),
       client_{service, {}, std::make_unique<Stream>(hub.poller, std::move(socket), *this)},
       deadline_(clock_now() + to_authenticate) {
-  client_.peer.address = std::move(address);
+  client_.peer = std::move(peer);
+  if (client_.peer.is_in(hub.plan.load_balancers)) header_.emplace();
   client_.stream->peeks = true;
 }
 
 void Arrival::advance() try {
   if (finished) return;
-  while (!startup_ && !finished && read_packet()) continue;
+  if (refusal_) return send_refusal();
+  while (!startup_ && !finished && read_header() && read_packet()) continue;
   if (startup_ && !login_) begin_login();
   if (login_ && !login_->complete()) authenticate();
   if (admitted() && !client_.stream->ended) connect();
@@ -47,6 +52,21 @@ void Arrival::advance() try {
   refuse(Refusal("XX000", error.what()));
 }
 
+// Takes only the header from the socket, because OpenSSL may have to read the next byte itself.
+bool Arrival::read_header() {
+  if (!header_) return true;
+  client_.stream->in.clear();
+  while (const auto missing = missing_in_header(*header_)) {
+    char bytes[longest_balancer_header];
+    const auto count = ::recv(client_.stream->socket(), bytes, missing, 0);
+    if (count <= 0) return false;
+    header_->append(bytes, static_cast<std::size_t>(count));
+  }
+  take_client_of_header(*header_, client_.peer);
+  header_.reset();
+  return true;
+}
+
 bool Arrival::read_packet() {
   auto& stream = *client_.stream;
   if (stream.peeks && !stream.in.empty()) {
@@ -58,6 +78,10 @@ bool Arrival::read_packet() {
 
   if (stream.in.size() < 4) return false;
   const std::size_t size = Reader(stream.in).int32();
+  if (stream.in.starts_with("\r\n\r\n")) {
+    header_.emplace();  // for the log
+    violation("a PROXY header must come from an address in router.load_balancers, and only once");
+  }
   if (size < 8 || size > longest_startup) violation("invalid length of startup packet");
   if (stream.in.size() < size) return false;
   if (direct_tls_ && !has_agreed_on_protocol(stream.tls())) violation("direct TLS requires ALPN");
@@ -75,6 +99,7 @@ bool Arrival::read_packet() {
     startup_.emplace(body);
     client_.identity = std::move(startup_->identity);
     stream.out += startup_->negotiation;
+    note_client();
   }
   return true;
 }
@@ -93,17 +118,29 @@ void Arrival::answer_encryption(bool tls) {
   if (agreed) stream.start_tls(hub_.plan.tls->with_client());
 }
 
+void Arrival::note_client() {
+  auto& peer = client_.peer;
+  peer.tls = client_.stream->tls() != nullptr;
+  const auto certificate = peer.tls ? certificate_of_client(client_.stream->tls()) : std::nullopt;
+  peer.has_certificate = certificate.has_value();
+  if (certificate) peer.common_name = certificate->common_name;
+  client_.identity.set_client(peer, certificate ? certificate->root : "");
+}
+
 void Arrival::begin_login() {
   const auto& plan = hub_.plan;
   const auto& identity = client_.identity;
-  client_.peer.tls = client_.stream->tls() != nullptr;
-  client_.peer.has_certificate =
-      client_.peer.tls && SSL_get0_peer_certificate(client_.stream->tls()) != nullptr;
+  // A rule with a group must see the present members.
+  if (plan.access->has_groups() && (!plan.logins || awaits_role())) return;
   const auto method = required_method(plan, client_.peer, identity);
   if (!plan.logins || awaits_role()) return;
 
+  const bool binds = client_.peer.tls && method != Method::password;
   role_problem_ = why_role_is_refused(plan, method, identity.user);
-  login_.emplace(client_.identity, method, plan.secret_of(identity.user));
+  login_.emplace(client_.identity,
+                 method,
+                 plan.secret_of(identity.user),
+                 binds ? binding_for_client(client_.stream->tls()) : "");
   client_.stream->out += login_->challenge();
 }
 
@@ -113,9 +150,9 @@ bool Arrival::awaits_role() {
   const auto& plan = hub_.plan;
   const auto& role = client_.identity.user;
   // Without a primary, the list can't be read.
-  if (plan.logins_are_refused || plan.routes.write.phase != Phase::serving) return false;
-  if (plan.logins->contains(role) && hub_.proven.contains({client_.peer.address, role}))
-    return false;
+  if (plan.routes.write.phase != Phase::serving) return false;
+  if (plan.logins_are_refused && !plan.access->has_groups()) return false;
+  if (plan.secret_of(role) && hub_.proven.contains({client_.peer.address, role})) return false;
   if (role_question_ == 0) {
     role_question_ = ++hub_.role_question;
     role_deadline_ = clock_now() + to_read_roles;
@@ -163,6 +200,16 @@ void Arrival::connect() {
 void Arrival::become_session() {
   if (hub_.proven.size() >= most_proven) hub_.proven.clear();
   hub_.proven.emplace(client_.peer.address, client_.identity.user);
+  hub_.password_attempts.forgive(client_.identity);
+  if (hub_.plan.logs_logins)
+    log_line("LOG",
+             fmt::format("login from {} port {}: role \"{}\", database \"{}\", method {}, {}",
+                         client_.peer.describe(),
+                         client_.peer.port,
+                         client_.identity.user,
+                         client_.identity.database,
+                         login_->method(),
+                         client_.peer.tls ? "TLS" : "no TLS"));
 
   // The key outlives the first backend, so its secret is the router's own.
   std::string key;
@@ -183,20 +230,38 @@ void Arrival::become_session() {
 }
 
 void Arrival::refuse(const Refusal& refusal) {
-  finished = true;
   dial_.reset();
+  login_.reset();
+  client_.seats.clear();
   hub_.review_soon();
-  if (!client_.stream) return;
+  finished = !client_.stream;
+  if (finished) return;
 
-  if (startup_)
-    log_line("LOG",
-             fmt::format("refused a login from {}: {}",
-                         client_.peer.describe(),
-                         role_problem_.value_or(refusal.what())));
-  client_.stream->out += refusal.original.empty()
-                             ? error_message("FATAL", refusal.code, refusal.what())
-                             : refusal.original;
-  say_farewell(hub_, std::move(client_.stream));
+  const auto now = clock_now();
+  const auto delay =
+      is_wrong_password(refusal)
+          ? hub_.slow_refusals.count(client_.peer.address, client_.identity.user, now)
+          : Duration(0);
+  if (startup_ || header_)
+    log_line(
+        "LOG",
+        fmt::format("refused a login from {}: {}{}",
+                    client_.peer.describe(),
+                    role_problem_.value_or(refusal.what()),
+                    delay.count() > 0 ? fmt::format(" (delayed by {} ms)", delay.count()) : ""));
+  refusal_ = refusal.original.empty() ? error_message("FATAL", refusal.code, refusal.what())
+                                      : refusal.original;
+  deadline_ = now + delay;
+  send_refusal();
+}
+
+void Arrival::send_refusal() {
+  auto& stream = client_.stream;
+  if (!stream->ended && !hub_.reached(deadline_)) return stream->flush(false);
+  finished = true;
+  hub_.review_soon();
+  stream->out += *refusal_;
+  say_farewell(hub_, std::move(stream));
 }
 
 }  // namespace router::proxy

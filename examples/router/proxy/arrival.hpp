@@ -17,14 +17,15 @@ struct Client {
 
 class Arrival final : public Task {
  public:
-  // `address`: as in Peer.
-  Arrival(Hub& hub, Service service, FileDescriptor socket, std::string address);
+  Arrival(Hub& hub, Service service, FileDescriptor socket, Peer peer);
   void advance() override;
   Service service() const { return client_.service; }
   bool admitted() const { return login_ && login_->complete(); }
 
  private:
+  bool read_header();
   bool read_packet();
+  void note_client();
   void answer_encryption(bool tls);
   void begin_login();
   bool awaits_role();
@@ -33,12 +34,15 @@ class Arrival final : public Task {
   void connect();
   void become_session();
   void refuse(const Refusal& refusal);
+  void send_refusal();
 
   Hub& hub_;
   Client client_;
   Time deadline_, role_deadline_{};
   long role_question_ = 0;
   bool direct_tls_ = false, asked_tls_ = false, asked_gss_ = false;
+  std::optional<std::string> header_;   // of a load balancer, until it is whole
+  std::optional<std::string> refusal_;  // is due at `deadline_`
   std::optional<Startup> startup_;
   std::optional<ClientLogin> login_;
   std::optional<std::string> role_problem_;  // the client hears only of a wrong password

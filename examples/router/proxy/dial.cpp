@@ -46,6 +46,8 @@ bool Dial::advance(bool may_connect) {
     if (backend.stream->ended) fail("{}", backend.stream->failure);
     if (hub_.reached(attempt_ends_)) fail("the server does not answer");
   } catch (const Refusal& refusal) {
+    if (attempt_ && is_wrong_password(refusal))
+      hub_.password_attempts.note_refusal(identity_, refusal, clock_now());
     if (is_passing(refusal))
       retry(refusal.what());
     else if (!awaits_room(refusal))
@@ -59,8 +61,7 @@ bool Dial::advance(bool may_connect) {
 bool Dial::awaits_room(const Refusal& refusal) {
   if (refusal.code != "53300" || purpose_ == For::trial || purpose_ == For::spare) return false;
   // These two functions of PostgreSQL check the limits of a role and of a database.
-  const auto routine =
-      ServerError(refusal.original.substr(refusal.original.empty() ? 0 : 5)).routine;
+  const auto routine = routine_of(refusal);
   const auto limit = routine == "InitializeSessionUserId" ? Limit::role
                      : routine == "CheckMyDatabase"       ? Limit::database
                                                           : Limit::server;
@@ -102,6 +103,7 @@ void Dial::disconnect() {
   deriving_.reset();
   derivation_.reset();
   turn_.reset();
+  attempt_.reset();
   ready_ = false;
 }
 
@@ -148,15 +150,30 @@ void Dial::negotiate() {
 }
 
 void Dial::log_in() {
+  login->router_key = hub_.plan.server(backend.endpoint).router_key;
   consume(backend.framer, backend.stream->in, buffer_size, [&](const Piece& piece) {
-    if (login->complete() || !has_keys_for(piece)) return false;
+    if (login->complete() || !has_keys_for(piece) || !may_answer(piece)) return false;
     if (!backend.state.take(piece)) backend.stream->out += login->answer(piece);
     return true;
   });
   backend.cancel_key = login->cancel_key;
+  if (login->complete() && attempt_) {
+    hub_.password_attempts.note_acceptance(identity_, clock_now());
+    attempt_.reset();
+  }
   if (!login->complete() || !derivation_ || !login->derived) return;
   hub_.keys.keep(*derivation_, *login->derived);
   derivation_.reset();
+}
+
+// A new session's attempt is the client's own.
+bool Dial::may_answer(const Piece& piece) {
+  if (purpose_ == For::new_session || !login->would_send_password(piece)) return true;
+  if (auto attempt = hub_.password_attempts.begin(identity_, clock_now()))
+    attempt_.emplace(std::move(*attempt));
+  else
+    hub_.review_by(clock_now() + between_looks_for_turn);
+  return attempt_.has_value();
 }
 
 // Returns false while the crew derives them. If the crew has failed, the login meets the same error.

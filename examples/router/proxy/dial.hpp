@@ -50,6 +50,7 @@ class Dial {
   void negotiate();
   void log_in();
   bool has_keys_for(const Piece& piece);
+  bool may_answer(const Piece& piece);
   bool has_room();
   void disconnect();
 
@@ -66,6 +67,7 @@ class Dial {
   };
   std::optional<Count> count_;
   std::optional<Seat> turn_;
+  std::optional<Seat> attempt_;           // in Hub::password_attempts
   std::optional<Derivation> derivation_;  // that the cache lacks
   Crew::Errand deriving_;
   const Time began_ = clock_now();

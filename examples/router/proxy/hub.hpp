@@ -4,10 +4,12 @@
 #include <list>
 #include <tuple>
 
+#include "proxy/password_attempts.hpp"
 #include "proxy/plan.hpp"
 #include "proxy/replay_order.hpp"
 #include "proxy/scheduler.hpp"
 #include "proxy/secrets.hpp"
+#include "proxy/slow_refusals.hpp"
 #include "proxy/spares.hpp"
 #include "proxy/state.hpp"
 #include "proxy/stream.hpp"
@@ -69,6 +71,8 @@ struct Hub {
   long role_question = 0;
   std::set<std::pair<std::string, std::string>> proven;  // addresses and roles of admitted clients
   KeyCache keys;
+  PasswordAttempts password_attempts;
+  SlowRefusals slow_refusals;
 
   std::map<Service, Seats> clients;
   Seats wide_rows;  // one for each `wide_unit` that the sessions' buffers take

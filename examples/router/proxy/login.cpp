@@ -10,6 +10,7 @@ namespace {
 constexpr std::uint32_t newest_minor_version = 2;
 // A role can choose its own secret, and each iteration delays other logins.
 constexpr int most_iterations = 100'000;
+constexpr const char* bound_header = "p=tls-server-end-point,,";
 
 enum Request : std::uint32_t {
   request_ok = 0,
@@ -18,6 +19,7 @@ enum Request : std::uint32_t {
   request_sasl = 10,
   request_sasl_continue = 11,
   request_sasl_final = 12,
+  request_client = 0x7370696c,  // of the server module
 };
 
 std::string authentication(Request request, std::string_view data = {}) {
@@ -53,6 +55,22 @@ bool is_option_of_libpq(std::string_view name) {
 
 }  // namespace
 
+void Identity::set_client(const Peer& peer, std::string_view root) {
+  client_port = std::to_string(peer.port);
+  client = zero_ended(peer.is_local() ? "" : peer.describe()) +
+           static_cast<char>(peer.is_private()) + static_cast<char>(peer.common_name == user) +
+           zero_ended(root);
+}
+
+std::string routine_of(const Refusal& refusal) {
+  return ServerError(refusal.original.substr(refusal.original.empty() ? 0 : 5)).routine;
+}
+
+// For LDAP, PostgreSQL has the same SQLSTATE as for a rule that rejects.
+bool is_wrong_password(const Refusal& refusal) {
+  return refusal.code == "28P01" || routine_of(refusal) == "auth_failed";
+}
+
 Startup::Startup(std::string_view body) {
   Reader fields(body);
   const auto major = fields.int16(), minor = fields.int16();
@@ -84,6 +102,7 @@ Startup::Startup(std::string_view body) {
 
   // The access rules must see the names that the server will use.
   for (auto* name : {&identity.user, &identity.database}) *name = name->substr(0, longest_name);
+  passed += zero_ended("spilo.routed") + zero_ended("1");
   identity.startup = packet(int32(protocol_3_0) + zero_ended("user") + zero_ended(identity.user) +
                             zero_ended("database") + zero_ended(identity.database) + passed + '\0');
   if (minor > newest_minor_version || unknown_count > 0)
@@ -92,8 +111,11 @@ Startup::Startup(std::string_view body) {
                               int32(unknown_count) + unknown);
 }
 
-ClientLogin::ClientLogin(Identity& identity, Method method, std::optional<std::string> secret)
-    : identity_(identity), secret_(std::move(secret)) {
+ClientLogin::ClientLogin(Identity& identity,
+                         Method method,
+                         std::optional<std::string> secret,
+                         std::string binding)
+    : identity_(identity), secret_(std::move(secret)), binding_(std::move(binding)) {
   if (method == Method::password) {
     step_ = Step::password;
   } else if (method == Method::md5 && secret_ && secret_->starts_with("md5")) {
@@ -108,7 +130,13 @@ ClientLogin::ClientLogin(Identity& identity, Method method, std::optional<std::s
 std::string ClientLogin::challenge() {
   if (step_ == Step::password) return authentication(request_password);
   if (step_ == Step::md5) return authentication(request_md5, nonce_ = random_bytes(4));
-  return authentication(request_sasl, zero_ended("SCRAM-SHA-256") + '\0');
+  const auto bound = binding_.empty() ? "" : zero_ended("SCRAM-SHA-256-PLUS");
+  return authentication(request_sasl, bound + zero_ended("SCRAM-SHA-256") + '\0');
+}
+
+const char* ClientLogin::method() const {
+  if (!identity_.keys) return identity_.password ? "password" : "md5";
+  return binding_.empty() ? "scram-sha-256" : "scram-sha-256 with channel binding";
 }
 
 std::string ClientLogin::answer(const Piece& piece) {
@@ -129,21 +157,30 @@ std::string ClientLogin::answer(const Piece& piece) {
 
 std::string ClientLogin::begin_scram(std::string_view body) {
   Reader fields(body);
-  if (fields.text() != "SCRAM-SHA-256") violation("client selected an invalid SASL mechanism");
-  const auto text = fields.value().value_or("");
-  header_ = text.substr(0, 3);
-  if (header_ != "n,," && header_ != "y,,") violation("malformed SCRAM message");
+  const auto mechanism = fields.text();
+  const bool binds = mechanism == "SCRAM-SHA-256-PLUS" && !binding_.empty();
+  if (!binds && mechanism != "SCRAM-SHA-256")
+    violation("client selected an invalid SASL mechanism");
+  auto text = fields.value().value_or("");
+  header_ = binds ? bound_header : text.starts_with('y') ? "y,," : "n,,";
+  if (!text.starts_with(header_)) violation("malformed SCRAM message");
+  // The client could bind, so a third party has removed the offer.
+  if (header_ == "y,," && !binding_.empty())
+    throw Refusal("28000", "SCRAM channel binding negotiation error");
+  if (!binds) binding_.clear();
+  text.remove_prefix(header_.size());
 
-  nonce_ = scram_attribute(text.substr(3), 'r') + new_nonce();
+  nonce_ = scram_attribute(text, 'r') + new_nonce();
   const auto reply = fmt::format("r={},s={},i={}", nonce_, verifier_.salt, verifier_.iterations);
-  transcript_ = fmt::format("{},{},", text.substr(3), reply);
+  transcript_ = fmt::format("{},{},", text, reply);
   step_ = Step::scram_final;
   return authentication(request_sasl_continue, reply);
 }
 
 std::string ClientLogin::finish_scram(std::string_view text) {
-  if (scram_attribute(text, 'c') != spilo::base64(header_) || scram_attribute(text, 'r') != nonce_)
-    violation("malformed SCRAM message");
+  if (scram_attribute(text, 'c') != spilo::base64(header_ + binding_))
+    throw Refusal("28000", "SCRAM channel binding check failed");
+  if (scram_attribute(text, 'r') != nonce_) violation("malformed SCRAM message");
   transcript_ += text.substr(0, text.rfind(",p="));
   auto key =
       exclusive_or(decoded(scram_attribute(text, 'p')), hmac(verifier_.stored_key, transcript_));
@@ -190,6 +227,7 @@ std::string ServerLogin::answer(const Piece& piece) {
 std::string ServerLogin::authenticate(Reader fields) {
   const auto request = fields.int32();
   const auto& password = identity_.password;
+  if (request == request_client) return name_client(fields.rest());
   if (request == request_ok && (step_ == Step::unasked || step_ == Step::answered)) {
     if (step_ == Step::unasked && password)
       throw Refusal("28000",
@@ -215,11 +253,25 @@ std::string ServerLogin::authenticate(Reader fields) {
   return message('p', zero_ended(md5_response(secret, fields.bytes(4))));
 }
 
+// Without a key the answer is invalid, so the server refuses the login until the link has read one.
+std::string ServerLogin::name_client(std::string_view challenge) const {
+  const auto space = std::min(router_key.find(' '), router_key.size());
+  const auto name = zero_ended(router_key.substr(0, space)) + zero_ended(identity_.client_port) +
+                    identity_.client;
+  const auto key = router_key.substr(std::min(space + 1, router_key.size()));
+  return message('p', hmac(key, std::string(challenge) + name) + name);
+}
+
+bool ServerLogin::would_send_password(const Piece& piece) const {
+  return step_ == Step::unasked && identity_.password && piece.type == 'R' &&
+         piece.body == int32(request_password);
+}
+
 std::string ServerLogin::begin_scram(Reader mechanisms) {
   bool binds = false;
   for (auto name = mechanisms.text(); !name.empty(); name = mechanisms.text())
     binds |= name == "SCRAM-SHA-256-PLUS" && !binding_.empty();
-  header_ = binds ? "p=tls-server-end-point,," : binding_.empty() ? "n,," : "y,,";
+  header_ = binds ? bound_header : binding_.empty() ? "n,," : "y,,";
   if (!binds) binding_.clear();
 
   nonce_ = new_nonce();

@@ -15,7 +15,16 @@ struct Identity {
   std::optional<std::string> password;
   std::optional<ScramKeys> keys;
   std::string md5;
+  // What the proxy tells a server about the client: see libspilo/module/client.md.
+  std::string client_port{}, client{};
+
+  // `root`: as ClientCertificate has it.
+  void set_client(const Peer& peer, std::string_view root);
 };
+
+// The function of PostgreSQL that has raised the error. Empty if the refusal is the proxy's.
+std::string routine_of(const Refusal& refusal);
+bool is_wrong_password(const Refusal& refusal);
 
 struct Startup {
   // Takes a StartupMessage without its length. Throws a Refusal.
@@ -29,12 +38,18 @@ class ClientLogin {
  public:
   // `secret` is that of the role; none if the role may not log in. Such a client still goes through
   // all steps, so that it does not learn which roles exist.
-  ClientLogin(Identity& identity, Method method, std::optional<std::string> secret);
+  // `binding`: the hash of the router's certificate; empty without TLS.
+  ClientLogin(Identity& identity,
+              Method method,
+              std::optional<std::string> secret,
+              std::string binding = {});
 
   std::string challenge();
   // Returns the bytes for the client. Throws a Refusal.
   std::string answer(const Piece& piece);
   bool complete() const { return step_ == Step::complete; }
+  // For the log, once the login is complete.
+  const char* method() const;
 
  private:
   std::string begin_scram(std::string_view body);
@@ -46,7 +61,7 @@ class ClientLogin {
   std::optional<std::string> secret_;
   Step step_ = Step::scram_first;
   Verifier verifier_;
-  std::string nonce_, header_, transcript_;
+  std::string binding_, nonce_, header_, transcript_;
 };
 
 class ServerLogin {
@@ -60,7 +75,10 @@ class ServerLogin {
   bool complete() const { return complete_; }
   // Set if answer() would have to derive keys for this piece. The caller can put them in `derived`.
   std::optional<Derivation> derivation_for(const Piece& piece) const;
+  // True if answer() would send the password in clear text, as for LDAP.
+  bool would_send_password(const Piece& piece) const;
 
+  std::string router_key;  // as in Upstream
   std::optional<ScramKeys> derived;
   Parameters reported;
   std::string notices;     // whole messages
@@ -68,6 +86,7 @@ class ServerLogin {
 
  private:
   std::string authenticate(Reader fields);
+  std::string name_client(std::string_view challenge) const;
   std::string begin_scram(Reader mechanisms);
   Derivation derivation_in(std::string_view challenge) const;
   std::string prove(std::string_view challenge);

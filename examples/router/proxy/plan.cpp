@@ -11,8 +11,8 @@ const Upstream& Plan::server(const Endpoint& endpoint) const {
 }
 
 std::optional<std::string> Plan::secret_of(const std::string& role) const {
-  if (logins->contains(role) == logins_are_refused) return std::nullopt;
-  return logins_are_refused ? "" : logins->at(role);
+  if (logins->logins.contains(role) == logins_are_refused) return std::nullopt;
+  return logins_are_refused ? "" : logins->logins.at(role);
 }
 
 Order Plan::order_for(Service service, const Endpoint& endpoint) const {

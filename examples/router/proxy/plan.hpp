@@ -51,6 +51,7 @@ struct Upstream {
   long free = 0, used = 0;     // connections for clients
   long reserve = 0;            // with fewer free ones, idle sessions sleep
   long shortages = 0;          // counts the observations with fewer
+  std::string router_key{};    // signs the clients' names; empty: the server's module has none
   // During a hold of this server:
   int hold = 0;               // its number; 0: there is none
   bool quiet = false;         // no router has an active client on the server
@@ -91,11 +92,13 @@ struct Plan {
   Door door = Door::unopened;
   bool closing = false;  // each session ends at its next safe point
 
-  std::shared_ptr<const Logins> logins;
+  std::shared_ptr<const Roles> logins;
   long role_question = 0;           // `logins` was read after this Progress::role_question
   bool logins_are_refused = false;  // the router knows no secrets, and admits all other roles
   std::shared_ptr<const AccessRules> access;
   bool needs_certificate = false;  // of each client on TCP
+  std::vector<std::string> load_balancers;
+  bool logs_logins = false;
   std::shared_ptr<const Tls> tls;
   int max_clients = 0, pool_size = 0;
 

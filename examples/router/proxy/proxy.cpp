@@ -237,7 +237,10 @@ class Proxy::Loop {
       if (peer.family() != AF_UNIX) tune_connection(socket.get());
       make_room();
       arrivals_.push_back(
-          std::make_unique<Arrival>(hub_, listener.service, std::move(socket), peer.ip_bytes()));
+          std::make_unique<Arrival>(hub_,
+                                    listener.service,
+                                    std::move(socket),
+                                    Peer{.address = peer.ip_bytes(), .port = peer.port()}));
       arrivals_.back()->advance();
     }
   }

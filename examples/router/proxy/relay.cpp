@@ -51,7 +51,7 @@ void Relay::check_client() {
 }
 
 void Relay::join_server() {
-  listed_.set(backend_.endpoint, process(), client_.stream->socket());
+  listed_.set(backend_.endpoint, process(), client_.peer);
   last_answer_ = clock_now();
   run_ = hub_.run_of(backend_.state);
   sent_after_ = run_->position;

@@ -84,6 +84,10 @@ bool Spares::tend() {
       hub_.review_by(now + between_closings);
     }
 
+    // No event of its own socket wakes a spare that waits for another login with its password.
+    if (candidate.opening > 0)
+      for (const auto& [session, spare] : candidate.spares)
+        if (!spare->is_ready()) spare->advance();
     open_next(server, candidate);
     opens = opens || candidate.opening > 0 || !candidate.wanted.empty();
   }

@@ -3,6 +3,8 @@
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
+#include "core/base64.hpp"
+#include "proxy/secrets.hpp"
 #include "system.hpp"
 
 namespace router::proxy {
@@ -92,6 +94,18 @@ TlsConnection new_connection(SSL_CTX* context) {
   return connection;
 }
 
+// As in RFC 5929. Empty if the certificate's signature has no hash function of its own.
+std::string binding_of(X509* certificate) {
+  int algorithm = NID_undef;
+  X509_get_signature_info(certificate, &algorithm, nullptr, nullptr, nullptr);
+  const bool weak = algorithm == NID_md5 || algorithm == NID_sha1;
+  const EVP_MD* kind = weak ? EVP_sha256() : EVP_get_digestbynid(algorithm);
+  unsigned char hash[EVP_MAX_MD_SIZE];
+  unsigned size = 0;
+  if (kind == nullptr || X509_digest(certificate, kind, hash, &size) != 1) return "";
+  return {hash, hash + size};
+}
+
 }  // namespace
 
 Tls::Tls(const Values& files, std::string sslmode) : sslmode_(std::move(sslmode)) {
@@ -125,14 +139,33 @@ std::string Tls::check_server(SSL* connection, const std::string& host) const {
       X509_check_host(certificate, host.data(), host.size(), 0, nullptr) != 1)
     fail("the server's certificate is not for {}", host);
 
-  int algorithm = NID_undef;
-  X509_get_signature_info(certificate, &algorithm, nullptr, nullptr, nullptr);
-  const bool weak = algorithm == NID_md5 || algorithm == NID_sha1;
-  const EVP_MD* kind = weak ? EVP_sha256() : EVP_get_digestbynid(algorithm);
-  unsigned char hash[EVP_MAX_MD_SIZE];
-  unsigned size = 0;
-  if (kind == nullptr || X509_digest(certificate, kind, hash, &size) != 1) return "";
-  return {hash, hash + size};
+  return binding_of(certificate);
+}
+
+std::string binding_for_client(const SSL* connection) {
+  return binding_of(SSL_get_certificate(connection));
+}
+
+std::optional<ClientCertificate> certificate_of_client(const SSL* connection) {
+  const X509* certificate = SSL_get0_peer_certificate(connection);
+  const auto* chain = SSL_get0_verified_chain(connection);
+  if (certificate == nullptr || chain == nullptr) return std::nullopt;
+
+  ClientCertificate found;
+  const auto* subject = X509_get_subject_name(certificate);
+  if (const int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1); at >= 0) {
+    const auto* name = X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at));
+    const auto* bytes = ASN1_STRING_get0_data(name);
+    found.common_name.assign(bytes, bytes + ASN1_STRING_length(name));
+  }
+
+  unsigned char* bytes = nullptr;
+  const int size = i2d_X509(sk_X509_value(chain, sk_X509_num(chain) - 1), &bytes);
+  if (size <= 0) fail("OpenSSL can't encode a certificate");
+  const std::string root(bytes, bytes + size);
+  OPENSSL_free(bytes);
+  found.root = hex(hmac("CA", spilo::base64(root)));
+  return found;
 }
 
 bool has_agreed_on_protocol(const SSL* connection) {

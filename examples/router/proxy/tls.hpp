@@ -4,6 +4,7 @@
 #include <openssl/ssl.h>
 
 #include <memory>
+#include <optional>
 
 #include "settings.hpp"
 
@@ -30,6 +31,16 @@ class Tls {
   std::string sslmode_;
   std::shared_ptr<SSL_CTX> for_clients_, for_servers_;
 };
+
+// The hash of the router's own certificate, for the channel binding of a client. Can be empty.
+std::string binding_for_client(const SSL* connection);
+
+// A client's certificate that the handshake has verified.
+struct ClientCertificate {
+  std::string common_name;  // empty: it has none
+  std::string root;         // a digest of the chain's root, as libspilo/module/client.md defines it
+};
+std::optional<ClientCertificate> certificate_of_client(const SSL* connection);
 
 // True if the client has asked for PostgreSQL's protocol by ALPN, which direct TLS requires.
 bool has_agreed_on_protocol(const SSL* connection);

@@ -18,7 +18,7 @@ std::string key_of(const Identity& identity) {
     if (const auto value = fields.text(); name != "application_name")
       key += zero_ended(name) + zero_ended(value);
   return key + '\0' + (identity.keys ? identity.keys->client : identity.password.value_or("")) +
-         identity.md5;
+         identity.md5 + '\0' + identity.client;
 }
 
 }  // namespace
