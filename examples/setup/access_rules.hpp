@@ -14,7 +14,7 @@ void settle_rule_order(Cluster& cluster,
                        const std::string& directory,
                        bool may_ask);
 
-// PostgreSQL sees only the router's address, so a client of a node's router would evade a rule that
+// On the pooled ports, PostgreSQL sees only the router's address, so a client would evade a rule that
 // rejects its network. Repeats such rules in router.access. `generated` is the node's document without
 // the user's settings. Returns the rules that the user must repeat by hand.
 Words repeat_rejections(Value& node, const Value& generated);

@@ -1,4 +1,4 @@
-{{/* Not empty if the cluster's own pg_hba tells clients apart by their addresses. Behind a router, it sees only the router's. */}}
+{{/* Not empty if the cluster's own pg_hba tells clients apart by their addresses. Behind a router, it admits a client that no rule names. */}}
 {{- define "spilo.restrictsAddresses" -}}
 {{- range dig "postgresql" "pg_hba" list (.Values.settings | default dict) }}
   {{- $fields := regexSplit "\\s+" (toString . | trim) -1 }}
