@@ -56,6 +56,8 @@ def use_rules(*rules: str) -> None:
     own = ["host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"]
     lines = [*rules, "host all app 127.0.0.1/32 scram-sha-256", *own, ""]
     (answers.primary.data / "pg_hba.conf").write_text("\n".join(lines))
+    broken = "SELECT error FROM pg_hba_file_rules WHERE type IS NULL"
+    expect(answers.primary.own.ask(broken), "")
     reload()
 
 
