@@ -14,6 +14,7 @@
 
 #include "flusher.hpp"
 #include "lock_holder.hpp"
+#include "private_file.hpp"
 #include "runtime/with_deadline.hpp"
 #include "store_file.hpp"
 #include "wake.hpp"
@@ -98,7 +99,10 @@ class SqliteStore::Impl {
   }
   Result<void> open_wake() {
     file.follow_link();  // the operation that follows reports an error
-    return wake.open(file.name() + "-wake");
+    const auto path = file.name() + "-wake";
+    const bool has_store = id_of(file.name()) != FileId{};
+    create_private_file(path, has_store ? file.name() : folder_of(file.name()));
+    return wake.open(path);
   }
   // Waits for an announcement, at most until `at`. Returns true if there was one.
   Async<bool> wait(Wake::Waiter& waiter, TimePoint at);

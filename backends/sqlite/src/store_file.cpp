@@ -12,6 +12,7 @@
 
 #include "../../open_store/src/cluster_names.hpp"
 #include "flusher.hpp"
+#include "private_file.hpp"
 #include "runtime/file_system.hpp"
 
 namespace spilo::sqlite {
@@ -230,6 +231,13 @@ Error StoreFile::cannot_open(const SqlFailure& failure) const {
                              folder,
                              ::geteuid(),
                              std::strerror(errno)));
+  if (::stat(file_.c_str(), &seen) == 0 && seen.st_uid != ::geteuid())
+    return Error(errc::denied,
+                 fmt::format("{0}: it belongs to user {1}, and user {2} can't open it; run "
+                             "`chown {2} {0}*` as root",
+                             file_,
+                             seen.st_uid,
+                             ::geteuid()));
   return Error(errc::denied, fmt::format("{}: it can't be opened: {}", file_, failure.text()));
 }
 
@@ -364,8 +372,8 @@ void StoreFile::shut_out_others() const {
 
 std::optional<Error> StoreFile::connect() {
   // SQLite would create the file with mode 0644. It gives its -wal and -shm files the mode of this
-  // one, and reports any problem. open() will not do: close() would drop this process's locks.
-  ::mknod(file_.c_str(), S_IFREG | 0600, 0);
+  // one, and as root also the owner.
+  create_private_file(file_, folder_of(file_));
   try {
     tables_ = std::make_unique<Tables>(file_);
     if (tables_->database.is_read_only())
