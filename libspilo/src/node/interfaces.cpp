@@ -155,6 +155,8 @@ void Node::Impl::start_registry() {
   if (!registry) return;
   const auto show = [this] {
     const auto status = board.get();
+    // A new agent says "stopped" until it has seen the server, which can have run all the time.
+    if (!status->node && status->state == "stopped") return;
     ServedNode node;
     node.conn_url = status->identity.conn_url;
     node.api_url = status->identity.api_url;

@@ -52,6 +52,15 @@ reload_consul_service() {
   edit one 's/register_service: false/register_service: true/'
   reload_node one
   check "and registered again" soon services_match '"blue","primary"'
+
+  # Consul deletes a service's checks with the service.
+  consul_admin PUT v1/agent/check/register \
+    '{"Name": "witness", "ServiceID": "rotated/one", "TTL": "1h"}' >/dev/null
+  node_kill one KILL && node_gone one
+  edit one s/blue/green/
+  node_start one
+  check "the next agent registers the service" soon services_match '"green","primary"'
+  check "without removing it first" grep -q witness <(consul_admin GET v1/agent/checks '')
 }
 
 scenario_reload_credentials() {
