@@ -105,6 +105,51 @@ part_turns() {
   check "b ends" stop b
 }
 
+keys_in_sqlite() {
+  as_user /usr/bin/python3 -c 'import sqlite3, sys
+print(*sqlite3.connect(sys.argv[1]).execute("SELECT key FROM keys"))' "$WORK/store.db"
+}
+keys_in_etcd() { ETCDCTL_API=3 etcdctl --endpoints "127.0.0.1:$STORE_PORT" get --prefix /; }
+keys_in_consul() { curl -s --noproxy '*' "http://127.0.0.1:$STORE_PORT/v1/kv/?keys"; }
+keys_in_zookeeper() {
+  /usr/bin/python3 -c 'import kazoo.client, sys
+client = kazoo.client.KazooClient(sys.argv[1])
+client.start()
+print(client.get_children("/service/spilo-lock-demo"))' "127.0.0.1:$STORE_PORT"
+}
+has_places() { [ "$("keys_in_$STORE" | grep -o election-next | wc -l)" = "$1" ]; }
+
+part_order() {
+  local name
+  begin 0 600
+  need "0 runs" soon runs 0
+  for name in 1 2 3 4 5 6; do
+    begin "$name" 600
+    need "$name has a place" soon has_places "$name"
+  done
+  kill -TERM "${HOLDER[3]}"
+  check "3 leaves the line" has_ended 3 143
+  # Its session would outlast the test.
+  kill -KILL "${HOLDER[1]}"
+  check "1 dies" has_ended 1 137
+
+  check "0 ends" stop 0
+  for name in 2 4 5 6; do
+    need "$name is next" soon runs "$name"
+    check "$name ends" stop "$name"
+  done
+  check "no two jobs have run at once" test ! -e "$WORK/overlaps"
+}
+
+part_root() {
+  [ "$(id -u)" = 0 ] || return 0
+  check "root takes a lock in a new store" \
+    ends_with 0 "$BIN/spiloctl" -d "sqlite://$WORK/roots.db" lock demo -- true
+  check "its files belong to the directory's owner" test -z "$(find "$WORK"/roots.db* -user root)"
+  check "who can use it" \
+    ends_with 0 as_user "$BIN/spiloctl" -d "sqlite://$WORK/roots.db" lock demo -- true
+}
+
 part_cluster() {
   local name=spilo-lock-taken
   SCOPE=$name node_create n2

@@ -3,6 +3,7 @@
 
 #include <boost/asio/co_spawn.hpp>
 #include <list>
+#include <vector>
 
 #include "spilo/runtime/election.hpp"
 #include "testing/world/sim_dcs.hpp"
@@ -13,12 +14,12 @@ namespace {
 using namespace std::chrono_literals;
 
 // Each participant holds the lock once, and then ends its session, as `spiloctl lock` does.
-class WaitingLine {
+class Crowd {
  public:
-  WaitingLine(int count, Duration hold) : hold_(hold) {
+  Crowd(int count, Duration hold) : hold_(hold) {
     for (int i = 0; i < count; ++i) join(std::to_string(i));
   }
-  ~WaitingLine() {
+  ~Crowd() {
     for (const auto& one : waiters_) world.crash(one.node);
   }
 
@@ -31,8 +32,20 @@ class WaitingLine {
     return sum;
   }
 
+  // Each of them arrives when the one before has its place.
+  void arrive(std::string_view names) {
+    for (const char name : names) {
+      const auto before = store.snapshot(Scope("jobs")).all().size();
+      join(std::string(1, name));
+      REQUIRE(
+          world.run_until([&] { return store.snapshot(Scope("jobs")).all().size() > before; }, 1s));
+    }
+  }
+  NodeId node(std::size_t arrival) const { return std::next(waiters_.begin(), arrival)->node; }
+
   SimWorld world{1};
   SimDcs store{world};
+  std::string order;  // of the holders
 
  private:
   struct Waiter {
@@ -54,7 +67,8 @@ class WaitingLine {
       if (thrown) std::rethrow_exception(thrown);
     };
     Election::Listener listener;
-    listener.acquired = [this, &one, executor, rethrow](std::uint64_t) {
+    listener.acquired = [this, &one, name, executor, rethrow](std::uint64_t) {
+      order += name;
       boost::asio::co_spawn(executor, hold_once(one), rethrow);
     };
     listener.at_risk = [](TimePoint) {};
@@ -84,22 +98,46 @@ class WaitingLine {
 }  // namespace
 
 TEST_CASE("election: the calls of a waiter do not grow with the number of waiters") {
-  WaitingLine few(10, 100ms);
-  WaitingLine many(100, 100ms);
+  Crowd few(10, 100ms);
+  Crowd many(100, 100ms);
   REQUIRE(few.serves(10, 4s));
   REQUIRE(many.serves(100, 20s));
   CHECK(many.calls() / 100 < 2 * few.calls() / 10);
 }
 
-TEST_CASE("election: the next in line takes the lock at once, and the line outlives that waiter") {
-  WaitingLine line(5, 20s);
-  REQUIRE(line.serves(3, 40s + 500ms));
+TEST_CASE("election: waiters get the lock at once, in their order of arrival") {
+  Crowd crowd(0, 20s);
+  crowd.arrive("hgfedcba");
+  REQUIRE(crowd.serves(3, 40s + 500ms));
+  crowd.arrive("z");
+  REQUIRE(crowd.serves(9, 120s + 500ms));
+  CHECK(crowd.order == "hgfedcbaz");
+}
 
-  line.world.run_for(10s);
-  const auto next = line.store.peek(Scope("jobs"), "leader-next");
-  REQUIRE(next.has_value());
-  line.world.crash(line.store.owner_of(next->owner).value());
-  CHECK(line.serves(4, 14s));
+TEST_CASE("election: dead and frozen waiters lose their places before their sessions end") {
+  Crowd crowd(0, 5s);
+  crowd.arrive("abcde");
+  crowd.world.crash(crowd.node(1));
+  crowd.world.pause(crowd.node(2), 17s);
+  REQUIRE(crowd.serves(2, 16s));
+  REQUIRE(crowd.serves(4, 11s));
+  CHECK(crowd.order == "adec");
+}
+
+TEST_CASE("election: a waiter whose session has ended gets a new place") {
+  Crowd crowd(0, 20s);
+  crowd.arrive("abc");
+  crowd.store.expire_sessions(crowd.node(1));
+  REQUIRE(crowd.serves(3, 41s));
+  CHECK(crowd.order == "acb");
+}
+
+TEST_CASE("election: the waiter of 0.5.0 has a place, but no place keeps a free lock for long") {
+  Crowd crowd(0, 1s);
+  crowd.store.put(Scope("jobs"), "leader-next", "old");
+  crowd.arrive("a");
+  CHECK_FALSE(crowd.serves(1, 2s));
+  CHECK(crowd.serves(1, 2s));
 }
 
 }  // namespace spilo::testing

@@ -6,6 +6,7 @@
 #include <boost/asio/as_tuple.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/use_awaitable.hpp>
+#include <list>
 #include <optional>
 
 #include "../../open_store/src/cluster_names.hpp"
@@ -45,6 +46,12 @@ class Watch {
   std::vector<dcs::Entry> writes;
 };
 
+// The watch of one call of key_changed().
+struct KeyStream {
+  std::unique_ptr<net::LineStream> lines;  // null: the client has left the member
+  MemberPtr member;
+};
+
 }  // namespace
 
 std::string base_path(std::string_view name_space, const Scope& scope) {
@@ -60,9 +67,12 @@ struct EtcdStore::Impl {
     members.on_leave = [this](const MemberPtr& member) {
       // A member that did not answer one call may also fail to report changes, so end its watch.
       if (watch && watch->member == member) watch.reset();
+      for (auto& one : key_streams)
+        if (one.member == member) one.lines.reset();
     };
     members.on_replaced = [this] {
       watch.reset();
+      for (auto& one : key_streams) one.lines.reset();
       newest = missed = 0;
     };
     members.holds_lock = [this] { return lease.contended() && clock.now() < lease.until(); };
@@ -88,12 +98,15 @@ struct EtcdStore::Impl {
                                               net::Backoff& pauses,
                                               TimePoint deadline);
   Async<void> ensure_watch(std::uint64_t start, TimePoint deadline);
+  Async<void> key_changed(dcs::Entry entry, dcs::Index seen, TimePoint deadline);
+  Async<void> follow_key(KeyStream& stream, dcs::Entry entry, dcs::Index seen, TimePoint deadline);
 
   Clock& clock;
   std::string base;
   Members members;
   SessionLease lease;
   std::optional<Watch> watch;
+  std::list<KeyStream> key_streams;
   std::uint64_t newest = 0;  // the greatest revision that a watch has reported
   bool watch_has_reader = false;
   bool told_no_watch = false;
@@ -513,6 +526,60 @@ Async<dcs::Index> EtcdStore::Impl::changed_since(dcs::Index seen, TimePoint dead
   co_return dcs::Index{newest};
 }
 
+// The watch begins now, and not at `seen`: etcd serves a watch of past revisions only every 100 ms.
+Async<void> EtcdStore::Impl::key_changed(dcs::Entry entry, dcs::Index seen, TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  MemberPtr member;
+  WatchStarts one;
+  one.emplace(base + entry.key, 0);
+  auto opened = co_await members.open_watch(one, member, deadline);
+  if (opened.has_error()) {
+    if (!opened.error().is(errc::cancelled) && member) members.leave(member, opened.error());
+    co_return opened.error();
+  }
+
+  const auto stream = key_streams.emplace(key_streams.end(), std::move(*opened), member);
+  const auto changed = co_await follow_key(*stream, std::move(entry), seen, deadline);
+  key_streams.erase(stream);
+  co_return changed;
+}
+
+Async<void> EtcdStore::Impl::follow_key(KeyStream& stream,
+                                        dcs::Entry entry,
+                                        dcs::Index seen,
+                                        TimePoint deadline) {
+  // The list of members can wait for a moment: in a busy line, the key changes before.
+  for (Duration pause = 200ms; stream.lines;) {
+    const auto until = std::min(deadline, clock.now() + pause);
+    const auto line = co_await stream.lines->next_line(until);
+    if (line.has_error() && line.error().is(errc::timed_out) && until < deadline) {
+      const auto learnt = co_await members.learn_members(deadline);
+      if (learnt.has_error()) co_return learnt.error();
+      pause = members_pause;
+      continue;
+    }
+    if (line.has_error()) co_return line.error();
+
+    const auto message = wire::parse_watch(*line);
+    if (message.has_error()) co_return message.error();
+    if (message->canceled) {
+      members.forget_token();
+      co_return Error(errc::unavailable, "etcd: the watch was cancelled: " + message->reason);
+    }
+    if (message->newest != 0) co_return boost::system::in_place_value;
+    if (!message->created || message->header.revision == seen.value) continue;
+
+    // The store has changed between the caller's read and the start of the watch.
+    const auto answer = co_await members.call(
+        "kv/range", wire::key_request(base + entry.key), Kind::read, true, deadline);
+    if (answer.has_error()) co_return answer.error();
+    const auto now = wire::parse_range(answer->value, base);
+    if (now.has_error()) co_return now.error();
+    if (!std::ranges::contains(now->all(), entry)) co_return boost::system::in_place_value;
+  }
+  co_return Error(errc::unavailable, "etcd: the member of the watch has failed");
+}
+
 // ---- the interface ------------------------------------------------------------------------------
 
 EtcdStore::EtcdStore(asio::any_io_executor executor, Clock& clock, Options options)
@@ -536,6 +603,12 @@ Async<void> EtcdStore::end_session(TimePoint deadline) {
 }
 Async<dcs::Index> EtcdStore::changed_since(dcs::Index seen, TimePoint deadline) {
   return impl_->changed_since(seen, deadline);
+}
+Async<dcs::Snapshot> EtcdStore::read_unwatched(TimePoint deadline) {
+  return impl_->read(dcs::Freshness::linearizable, deadline);
+}
+Async<void> EtcdStore::key_changed(dcs::Entry entry, dcs::Index seen, TimePoint deadline) {
+  return impl_->key_changed(std::move(entry), seen, deadline);
 }
 // The first message of a watch does not count, because etcd may have been restored before it.
 std::vector<dcs::Entry> EtcdStore::reported_writes(dcs::Index seen, dcs::Index reported) {

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "net/http.hpp"
+#include "ports/key_watch.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/ports/clock.hpp"
 #include "spilo/ports/dcs.hpp"
@@ -100,7 +101,7 @@ struct Options {
 //
 // The store sends nothing between operations, but changed_since() keeps one watch open between its
 // calls.
-class EtcdStore final : public dcs::Store {
+class EtcdStore final : public dcs::Store, public dcs::KeyWatch {
  public:
   EtcdStore(boost::asio::any_io_executor executor, Clock& clock, Options options);
   ~EtcdStore() override;
@@ -114,6 +115,8 @@ class EtcdStore final : public dcs::Store {
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
   std::vector<dcs::Entry> reported_writes(dcs::Index seen, dcs::Index reported) override;
+  Async<dcs::Snapshot> read_unwatched(TimePoint deadline) override;
+  Async<void> key_changed(dcs::Entry entry, dcs::Index seen, TimePoint deadline) override;
 
   // The names of the clusters in the same name space.
   Async<std::set<std::string>> clusters(TimePoint deadline);

@@ -70,8 +70,12 @@ std::string count_request(std::string_view key) {
   return fmt::format(R"({{"key":"{}","count_only":true}})", base64(key));
 }
 
+std::string key_request(std::string_view key) {
+  return fmt::format(R"({{"key":"{}"}})", base64(key));
+}
+
 std::string proof_request(std::string_view base) {
-  return fmt::format(R"({{"key":"{}"}})", base64(base));
+  return key_request(base);
 }
 
 std::string txn_request(std::string_view base,
@@ -126,7 +130,7 @@ std::string watch_request(std::string_view base, std::uint64_t start_revision, b
   return fmt::format(
       R"({{"create_request":{{"key":"{}","range_end":"{}","start_revision":"{}"{}}}}})",
       base64(base),
-      base64(prefix_end(base)),
+      base.ends_with('/') ? base64(prefix_end(base)) : "",
       start_revision,
       fragments ? R"(,"fragment":true)" : "");
 }

@@ -24,6 +24,7 @@ std::string prefix_end(std::string_view prefix);
 
 // ---- requests -----------------------------------------------------------------------------------
 std::string range_request(std::string_view base, bool serializable);
+std::string key_request(std::string_view key);  // a linearizable read
 // Asks for one page of the keys below `base`, from the key `first` on, without their values.
 std::string keys_request(std::string_view base, std::string_view first);
 std::string count_request(std::string_view key);  // a linearizable read
@@ -36,7 +37,8 @@ std::string txn_request(std::string_view base,
                         const SessionId& session);
 std::string grant_request(std::int64_t ttl_seconds);
 std::string lease_request(const SessionId& session);  // for keepalive and revoke
-// `fragments`: etcd splits long messages of the watch. Only etcd 3.4 and later can do that.
+// Watches the prefix `base`. If it does not end with a slash, watches only that key. Revision 0: from
+// now on. `fragments`: etcd splits long messages. Only etcd 3.4 and later can do that.
 std::string watch_request(std::string_view base, std::uint64_t start_revision, bool fragments);
 std::string authenticate_request(std::string_view user, std::string_view password);
 

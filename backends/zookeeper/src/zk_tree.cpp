@@ -43,10 +43,10 @@ Async<void> TreeReader::read_root(std::shared_ptr<Link> link,
   const auto batch = link->batch();
   // Read the scope's own znode before everything below it, because see_life() relies on this order.
   if (synced) link->sync(batch, base_);
-  link->get(batch, base_, true);
-  link->children(batch, base_, true);
+  link->get(batch, base_, tree.watched);
+  link->children(batch, base_, tree.watched);
   const std::vector<std::string> guesses(folders_.begin(), folders_.end());
-  for (const auto& folder : guesses) link->children(batch, path(folder), true);
+  for (const auto& folder : guesses) link->children(batch, path(folder), tree.watched);
   const auto answered = co_await batch->wait(deadline);
   if (answered.has_error()) co_return answered.error();
   std::size_t at = 0;
@@ -57,7 +57,7 @@ Async<void> TreeReader::read_root(std::shared_ptr<Link> link,
   const Reply& names = batch->replies[at + 1];
   if (root.rc == ZNONODE || names.rc == ZNONODE) {
     const auto watch = link->batch();
-    link->exists(watch, base_, true);
+    link->exists(watch, base_, tree.watched);
     const auto watched = co_await watch->wait(deadline);
     if (watched.has_error()) co_return watched.error();
     const int rc = watch->replies.front().rc;
@@ -85,8 +85,8 @@ Async<void> TreeReader::read_level(std::shared_ptr<Link> link, Tree& tree, TimeP
   const auto batch = link->batch();
   const auto keys = std::exchange(tree.to_get, {});
   const auto lists = std::exchange(tree.to_list, {});
-  for (const auto& key : keys) link->get(batch, path(key), true);
-  for (const auto& key : lists) link->children(batch, path(key), true);
+  for (const auto& key : keys) link->get(batch, path(key), tree.watched);
+  for (const auto& key : lists) link->children(batch, path(key), tree.watched);
   const auto answered = co_await batch->wait(deadline);
   if (answered.has_error()) co_return answered.error();
   for (std::size_t i = 0; i < batch->replies.size(); ++i) {
@@ -111,8 +111,12 @@ Async<void> TreeReader::read_level(std::shared_ptr<Link> link, Tree& tree, TimeP
   co_return boost::system::in_place_value;
 }
 
-Async<Tree> TreeReader::read_once(std::shared_ptr<Link> link, bool synced, TimePoint deadline) {
+Async<Tree> TreeReader::read_once(std::shared_ptr<Link> link,
+                                  bool synced,
+                                  bool watched,
+                                  TimePoint deadline) {
   Tree tree;
+  tree.watched = watched;
   tree.began = generation;
   const auto root = co_await read_root(link, synced, tree, deadline);
   if (root.has_error()) co_return root.error();
@@ -124,12 +128,12 @@ Async<Tree> TreeReader::read_once(std::shared_ptr<Link> link, bool synced, TimeP
   co_return std::move(tree);
 }
 
-Async<Tree> TreeReader::read(Session& session, bool synced, TimePoint deadline) {
+Async<Tree> TreeReader::read(Session& session, bool synced, TimePoint deadline, bool watched) {
   for (;;) {
     const auto link = co_await session.link(deadline);
     if (link.has_error()) co_return link.error().in("read");
     const TimePoint sent = clock_.now();
-    auto tree = co_await read_once(*link, synced, deadline);
+    auto tree = co_await read_once(*link, synced, watched, deadline);
     if (tree.has_value()) co_return tree;
     const Error error = tree.error();
     if (error.is(errc::timed_out)) {

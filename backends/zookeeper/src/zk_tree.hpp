@@ -13,6 +13,7 @@ struct Tree {
   std::vector<std::pair<std::string, Reply>> found;
   std::optional<Node> root;  // nothing: the scope does not exist
   std::uint64_t began = 0;   // TreeReader::generation before the first request
+  bool watched = true;       // the read sets watches
 };
 
 dcs::Snapshot snapshot_of(Tree tree);
@@ -23,14 +24,14 @@ class TreeReader {
   TreeReader(Clock& clock, std::string base) : clock_(clock), base_(std::move(base)) {}
 
   // Begins again if the connection breaks. `synced` makes the read linearizable.
-  Async<Tree> read(Session& session, bool synced, TimePoint deadline);
+  Async<Tree> read(Session& session, bool synced, TimePoint deadline, bool watched = true);
 
   // The owner can count the events from watches and from the connection here. If no event came since a
   // read began, all watches that this read has set are still active.
   std::uint64_t generation = 1;
 
  private:
-  Async<Tree> read_once(std::shared_ptr<Link> link, bool synced, TimePoint deadline);
+  Async<Tree> read_once(std::shared_ptr<Link> link, bool synced, bool watched, TimePoint deadline);
   Async<void> read_root(std::shared_ptr<Link> link, bool synced, Tree& tree, TimePoint deadline);
   Async<void> read_level(std::shared_ptr<Link> link, Tree& tree, TimePoint deadline);
   std::string path(const std::string& key) const { return base_ + "/" + key; }

@@ -87,7 +87,7 @@ struct ZookeeperStore::Impl : std::enable_shared_from_this<ZookeeperStore::Impl>
   }
   std::string path(std::string_view key) const { return fmt::format("{}/{}", base, key); }
 
-  Async<dcs::Snapshot> read(dcs::Freshness freshness, TimePoint deadline);
+  Async<dcs::Snapshot> read(dcs::Freshness freshness, bool watched, TimePoint deadline);
   Async<std::set<std::string>> clusters(TimePoint deadline);
   Async<void> discard(TimePoint deadline);
   Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline);
@@ -101,6 +101,7 @@ struct ZookeeperStore::Impl : std::enable_shared_from_this<ZookeeperStore::Impl>
                                                const Plan& plan,
                                                TimePoint deadline);
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline);
+  Async<void> key_changed(dcs::Entry entry, TimePoint deadline);
 
   Clock& clock;
   std::string base;
@@ -113,14 +114,17 @@ struct ZookeeperStore::Impl : std::enable_shared_from_this<ZookeeperStore::Impl>
 
 // ---- reading -----------------------------------------------------------------------------------
 
-Async<dcs::Snapshot> ZookeeperStore::Impl::read(dcs::Freshness freshness, TimePoint deadline) {
+Async<dcs::Snapshot> ZookeeperStore::Impl::read(dcs::Freshness freshness,
+                                                bool watched,
+                                                TimePoint deadline) {
   const auto self = shared_from_this();
-  auto tree = co_await reader.read(*session, freshness == dcs::Freshness::linearizable, deadline);
+  auto tree =
+      co_await reader.read(*session, freshness == dcs::Freshness::linearizable, deadline, watched);
   if (tree.has_error()) co_return tree.error();
 
   if (tree->root) known.see_life(tree->root->version);
   for (const auto& [key, reply] : tree->found) known.put(key, reply.node);
-  armed_at = std::max(armed_at, tree->began);
+  if (watched) armed_at = std::max(armed_at, tree->began);
   co_return snapshot_of(std::move(*tree));
 }
 
@@ -348,7 +352,7 @@ Async<dcs::Index> ZookeeperStore::Impl::changed_since(dcs::Index seen, TimePoint
     if (armed_at != reader.generation) {
       // The watches were not set again after the most recent event, so changes may have been
       // missed. Set the watches now, and then report a change.
-      const auto armed = co_await read(dcs::Freshness::local_replica, deadline);
+      const auto armed = co_await read(dcs::Freshness::local_replica, true, deadline);
       if (armed.has_error()) {
         if (armed.error().is(errc::unavailable) || armed.error().is(errc::timed_out)) continue;
         co_return armed.error();
@@ -361,6 +365,28 @@ Async<dcs::Index> ZookeeperStore::Impl::changed_since(dcs::Index seen, TimePoint
     const auto told = co_await news.wait(deadline);
     if (told.has_error() && told.error().is(errc::cancelled))
       co_return Error(errc::cancelled, "zookeeper: waiting for a change");
+  }
+}
+
+Async<void> ZookeeperStore::Impl::key_changed(dcs::Entry entry, TimePoint deadline) {
+  const auto self = shared_from_this();
+  co_await asio::this_coro::throw_if_cancelled(false);
+  for (;;) {
+    const auto link = co_await session->link(deadline);
+    if (link.has_error()) co_return link.error();
+    const auto began = reader.generation;
+    const auto batch = (*link)->batch();
+    (*link)->get(batch, path(entry.key), true);
+    const auto answered = co_await batch->wait(deadline);
+    if (answered.has_error()) co_return answered.error();
+
+    const Reply& reply = batch->replies.back();
+    if (reply.rc != ZOK && reply.rc != ZNONODE)
+      co_return error_of(reply.rc, reply.sent, false, "watch " + path(entry.key));
+    if (reply.rc == ZNONODE || version_of(reply.node) != entry.version) co_return Result<void>();
+    if (reader.generation != began) continue;
+    const auto told = co_await news.wait(deadline);
+    if (told.has_error()) co_return told.error();
   }
 }
 
@@ -393,7 +419,7 @@ Async<T> with(std::shared_ptr<Impl> impl,
 }  // namespace
 
 Async<dcs::Snapshot> ZookeeperStore::read(dcs::Freshness freshness, TimePoint deadline) {
-  return with(impl_, &Impl::read, freshness, deadline);
+  return with(impl_, &Impl::read, freshness, true, deadline);
 }
 Async<dcs::Committed> ZookeeperStore::commit(dcs::Transaction transaction, TimePoint deadline) {
   return with(impl_, &Impl::commit, std::move(transaction), deadline);
@@ -406,6 +432,12 @@ Async<void> ZookeeperStore::end_session(TimePoint deadline) {
 }
 Async<dcs::Index> ZookeeperStore::changed_since(dcs::Index seen, TimePoint deadline) {
   return with(impl_, &Impl::changed_since, seen, deadline);
+}
+Async<dcs::Snapshot> ZookeeperStore::read_unwatched(TimePoint deadline) {
+  return with(impl_, &Impl::read, dcs::Freshness::linearizable, false, deadline);
+}
+Async<void> ZookeeperStore::key_changed(dcs::Entry entry, dcs::Index, TimePoint deadline) {
+  return with(impl_, &Impl::key_changed, std::move(entry), deadline);
 }
 Async<std::set<std::string>> ZookeeperStore::clusters(TimePoint deadline) {
   return with(impl_, &Impl::clusters, deadline);

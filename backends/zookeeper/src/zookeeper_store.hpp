@@ -14,6 +14,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ports/key_watch.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/ports/clock.hpp"
 #include "spilo/ports/dcs.hpp"
@@ -98,7 +99,7 @@ struct Options {
 // The store opens another session if the ttl changes, or if a server shortens the timeout. A value
 // can have 1,000,000 bytes and a transaction 1,040,000, unless jute.maxbuffer was lowered on the
 // servers.
-class ZookeeperStore final : public dcs::Store {
+class ZookeeperStore final : public dcs::Store, public dcs::KeyWatch {
  public:
   ZookeeperStore(boost::asio::any_io_executor executor, Clock& clock, Options options);
   // Does not end the session. The keys bound to the session live until it expires.
@@ -112,6 +113,8 @@ class ZookeeperStore final : public dcs::Store {
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override;
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
+  Async<dcs::Snapshot> read_unwatched(TimePoint deadline) override;
+  Async<void> key_changed(dcs::Entry entry, dcs::Index seen, TimePoint deadline) override;
 
   // The names of the clusters in the same name space.
   Async<std::set<std::string>> clusters(TimePoint deadline);

@@ -5,16 +5,17 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 #include <exception>
-#include <random>
 #include <utility>
 
 #include "core/assert.hpp"
 #include "ha/times.hpp"
 #include "is_cancelled.hpp"
+#include "ports/key_watch.hpp"
 #include "runtime/call_set.hpp"
 #include "runtime/lease_keeper.hpp"
 #include "runtime/pause.hpp"
 #include "runtime/signal.hpp"
+#include "runtime/waiting_line.hpp"
 
 namespace spilo {
 
@@ -22,9 +23,11 @@ using namespace std::chrono_literals;
 using boost::asio::awaitable;
 
 struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
-  // The time between two looks of a participant that waits in line.
-  static constexpr Duration first_rest = 200ms;
-  static constexpr Duration longest_rest = 3s;
+  // After a grant, the holder and the next waiter begin to watch the lock only after these times, so
+  // that the holder's work starts first.
+  static constexpr Duration holders_pause = 100ms;
+  static constexpr Duration successors_pause = 10ms;
+  static constexpr Duration longest_wait = 60s;
 
   Impl(boost::asio::any_io_executor ex, dcs::Store& s, Clock& c, Options o, Listener l)
       : executor(std::move(ex)),
@@ -43,6 +46,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
                                      [this](Error error) {
                                        lease = dcs::Lease();
                                        lose("the session is gone: " + error.text());
+                                       look_again = true;  // our place in line is gone, too
                                        wake.notify();
                                      }}),
         calls(std::make_shared<CallSet>(
@@ -93,7 +97,6 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
 
   void win(dcs::Version version, SessionId session) noexcept {
     held = version;
-    rest = first_rest;
     held_session = std::move(session);
     holder = options.self;
     at_risk_told = false;
@@ -137,28 +140,21 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
   awaitable<void> campaign() {
     co_await boost::asio::this_coro::throw_if_cancelled(false);
     while (true) {
-      const auto deadline = clock.now() + options.ttl;
-      auto snapshot = co_await store.read(dcs::Freshness::linearizable, deadline);
+      const auto asked = clock.now();
+      auto reading = key_watch != nullptr
+                         ? key_watch->read_unwatched(asked + options.ttl)
+                         : store.read(dcs::Freshness::linearizable, asked + options.ttl);
+      const auto snapshot = co_await std::move(reading);
       if (co_await is_cancelled()) co_return;
-      Duration nap{};
-      dcs::Index seen;
+      Duration nap = retry_after();
       if (snapshot.has_value()) {
-        seen = snapshot->index();
-        nap = co_await look(*snapshot);
+        nap = co_await look(*snapshot, asked);
         if (co_await is_cancelled()) co_return;
       } else {
-        nap = retry_after();
+        line.has_missed_turn(nullptr, asked, asked);  // the first waiter may lack the store, too
       }
-      if (nap > Duration{}) {
-        if (!co_await sleep_until(clock, clock.now() + nap)) co_return;
-        continue;
-      }
-      const auto until = clock.now() + 60s;
-      auto news = co_await store.changed_since(seen, until);
-      if (co_await is_cancelled()) co_return;
-      if (news.has_error() && !news.error().is(errc::timed_out)) {
-        if (!co_await sleep_until(clock, clock.now() + retry_after())) co_return;
-      }
+      if (nap == Duration{}) continue;
+      if (!co_await sleep_until(clock, clock.now() + nap)) co_return;
     }
   }
 
@@ -171,90 +167,58 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     co_return !cancelled && !stopping;
   }
 
-  // Our own key can be deleted with any session. A new key needs a lease that outlasts the commit.
-  bool has_lease_for(const dcs::Entry* entry) const {
-    return !lease.session.empty() &&
-           (entry != nullptr || clock.now() + third() < lease.valid_until);
+  // A new key needs a lease that outlasts the commit.
+  bool has_long_lease() const {
+    return !lease.session.empty() && clock.now() + third() < lease.valid_until;
   }
 
-  // The participant that has this key watches the lock. The key grants no right: each participant
-  // takes a lock that it finds free.
-  std::string next_key() const { return options.key + "-next"; }
-  bool is_next(const dcs::Snapshot& snapshot) const {
-    const auto* next = snapshot.find(next_key());
-    return next != nullptr && !lease.session.empty() && next->owner == lease.session;
+  // ---- The steps of the campaign. Each returns the pause before the next read. ----
+
+  Duration pause_after(const Result<dcs::Committed>& committed) const {
+    return committed.has_value() || committed.error().is(errc::conflict) ? 1ms : retry_after();
   }
 
-  // Returns what look() returns while another participant holds the lock. If all of them watched it,
-  // each change would make all of them call the store.
-  awaitable<Duration> wait_for_turn(const dcs::Snapshot& snapshot) {
-    if (!waits_in_line || is_next(snapshot)) co_return Duration{};
+  awaitable<Duration> erase(const dcs::Entry& entry) {
+    dcs::Transaction drop;
+    drop.require(entry.key, dcs::Condition::at(entry.version));
+    drop.erase(entry.key);
+    const auto until = clock.now() + third();
+    const auto dropped = co_await store.commit(std::move(drop), until);
+    co_return pause_after(dropped);
+  }
 
-    if (snapshot.find(next_key()) == nullptr && lease.session.empty()) {
+  // With the condition, the store proves each renewal in advance, so take() needs no further call.
+  awaitable<Duration> join_line() {
+    if (lease.session.empty()) co_return retry_after();
+    const auto key = line.key_of(lease.session);
+    dcs::Transaction join;
+    join.require(key, dcs::Condition::absent());
+    join.put(key, options.self.str(), dcs::Binding::session);
+    const auto until = clock.now() + third();
+    const auto joined = co_await store.commit(std::move(join), until);
+    co_return pause_after(joined);
+  }
+
+  // Takes the lock if it is free, and leaves the line. `own_place` can be null.
+  awaitable<Duration> take(const dcs::Entry* own_place) {
+    if (!has_long_lease()) {
       const bool goes_on = co_await await_renewal();
-      if (!goes_on) co_return Duration(1ms);
+      if (!goes_on || !has_long_lease()) co_return Duration(1ms);
     }
-    if (snapshot.find(next_key()) == nullptr && !lease.session.empty() &&
-        clock.now() >= stand_back_until) {
-      dcs::Transaction step_up;
-      step_up.require(next_key(), dcs::Condition::absent());
-      step_up.put(next_key(), options.self.str(), dcs::Binding::session);
-      const auto until = clock.now() + third();
-      const auto committed = co_await store.commit(std::move(step_up), until);
-      if (committed.has_value()) co_return Duration(1ms);
+    if (stopping || clock.now() < stand_back_until) co_return Duration(1ms);
+    if (options.willing && !options.willing()) {
+      if (own_place != nullptr) co_await erase(*own_place);
+      co_return retry_after();
     }
 
-    // The random part keeps apart the participants that have started together.
-    const auto longest = std::min(rest, third());
-    rest = std::min(2 * rest, longest_rest);
-    co_return longest* std::uniform_int_distribution<int>(50, 100)(random) / 100;
-  }
-
-  // Looks for the election's key in `snapshot`, and takes the key if it is free. If the key is ours
-  // from an earlier grant, deletes it first. Returns the time until the next look. Zero: look again
-  // when the store reports a change.
-  awaitable<Duration> look(const dcs::Snapshot& snapshot) {
-    const auto* entry = snapshot.find(options.key);
-    holder = entry != nullptr ? NodeName(entry->value) : NodeName();
-    if (held) {
-      if (entry == nullptr || entry->version.era != held->era)
-        lose(entry == nullptr ? "the key has vanished"
-                              : "another node holds the key: " + entry->value);
-      else if (entry->version != *held && holder != options.self)
-        lose("another node holds the key: " + entry->value);
-      else
-        co_return Duration{};
-    }
-    tell_leader();
-    if (entry != nullptr && holder != options.self) co_return co_await wait_for_turn(snapshot);
-    // The snapshot can become outdated during this wait, but each commit below has a condition.
-    if (!has_lease_for(entry)) {
-      const bool goes_on = co_await await_renewal();
-      if (!goes_on || !has_lease_for(entry)) co_return Duration(1ms);
-    }
-    if (clock.now() < stand_back_until) co_return stand_back_until - clock.now();
-    if (entry != nullptr) {
-      // An earlier process with our name might have bound the key to its session. Wait until that
-      // session ends, because other programs might still rely on the earlier grant.
-      if (!entry->owner.empty() && entry->owner != lease.session) co_return Duration{};
-      // The key is left over from an earlier grant. Each grant needs a higher token than the one
-      // before, and only a new key gets a higher token. So delete the key and create it again.
-      dcs::Transaction drop;
-      drop.require(options.key, dcs::Condition::at(entry->version));
-      drop.erase(options.key);
-      const auto until = clock.now() + third();
-      auto dropped = co_await store.commit(std::move(drop), until);
-      co_return dropped.has_value() ? 1ms : retry_after();
-    }
-    if (options.willing && !options.willing()) co_return retry_after();
     const auto session = lease.session;
     const auto until = clock.now() + third();
-    dcs::Transaction take;
-    take.require(options.key, dcs::Condition::absent());
-    take.put(options.key, options.self.str(), dcs::Binding::session);
-    if (is_next(snapshot)) take.erase(next_key());
-    auto committed = co_await store.commit(std::move(take), until);
-    if (committed.has_error()) co_return committed.error().is(errc::conflict) ? 1ms : retry_after();
+    dcs::Transaction claim;
+    claim.require(options.key, dcs::Condition::absent());
+    claim.put(options.key, options.self.str(), dcs::Binding::session);
+    if (own_place != nullptr) claim.erase(own_place->key);
+    const auto committed = co_await store.commit(std::move(claim), until);
+    if (committed.has_error()) co_return pause_after(committed);
     // If the election was stopped or has resigned in the meantime, do not tell the listener about
     // the new grant.
     const bool left = co_await is_cancelled();
@@ -266,7 +230,94 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
       win(*version, session);
       wake.notify();
     }
-    co_return Duration(1ms);
+    co_return held ? holders_pause : Duration(1ms);
+  }
+
+  template <class T>
+  Duration pause_after_wait(const Result<T>& news) const {
+    return news.has_value() || news.error().is(errc::timed_out) ? Duration{} : retry_after();
+  }
+
+  awaitable<Duration> watch_scope(const dcs::Snapshot& snapshot, Duration limit) {
+    const auto until = clock.now() + limit;
+    const auto news = co_await store.changed_since(snapshot.index(), until);
+    co_return pause_after_wait(news);
+  }
+
+  // A proxy can keep a watch open although it has lost its server, so the wait is never long.
+  Async<void> watch_key(const dcs::Snapshot& snapshot, const dcs::Entry& entry, Duration limit) {
+    return key_watch->key_changed(
+        entry, snapshot.index(), clock.now() + std::min(limit, 2 * third()));
+  }
+
+  awaitable<Duration> watch_own_lock(const dcs::Snapshot& snapshot, const dcs::Entry& lock) {
+    if (key_watch == nullptr) co_return co_await watch_scope(snapshot, longest_wait);
+    const auto news = co_await watch_key(snapshot, lock, longest_wait);
+    co_return pause_after_wait(news);
+  }
+
+  // `lock` is null only if another waiter is ahead.
+  awaitable<Duration> wait_for_turn(const dcs::Snapshot& snapshot,
+                                    const dcs::Entry* lock,
+                                    const PlaceInLine& place) {
+    // No change tells that the first waiter has died. Those behind it look, the nearest most often.
+    const Duration limit =
+        place.ahead > 0 ? static_cast<int>(place.ahead) * WaitingLine::grace : longest_wait;
+    if (key_watch == nullptr) {
+      if (waits_in_line && place.ahead >= WaitingLine::watchers)
+        co_return std::min(line.next_pause(place.ahead), third());
+      co_return co_await watch_scope(snapshot, lock != nullptr ? longest_wait : limit);
+    }
+
+    const auto& awaited = place.ahead > 0 ? *place.predecessor : *lock;
+    const auto news = co_await watch_key(snapshot, awaited, limit);
+    const bool cancelled = co_await is_cancelled();
+    if (cancelled || news.has_error()) co_return pause_after_wait(news);
+    if (place.ahead > 0) co_return successors_pause;
+    co_return co_await take(place.own);  // its condition makes a read needless
+  }
+
+  awaitable<Duration> stand_back(const dcs::Snapshot& snapshot, const PlaceInLine& place) {
+    if (place.own != nullptr) co_return co_await erase(*place.own);
+    const Duration left = stand_back_until - clock.now();
+    if (waits_in_line) co_return left;
+    co_return co_await watch_scope(snapshot, left);
+  }
+
+  // Makes the step that `snapshot` calls for. Its read began at `asked`.
+  awaitable<Duration> look(const dcs::Snapshot& snapshot, TimePoint asked) {
+    const auto* lock = snapshot.find(options.key);
+    holder = lock != nullptr ? NodeName(lock->value) : NodeName();
+    if (held) {
+      if (lock == nullptr)
+        lose("the key has vanished");
+      else if (lock->version.era != held->era || (lock->version != *held && holder != options.self))
+        lose("another node holds the key: " + lock->value);
+      else
+        co_return co_await watch_own_lock(snapshot, *lock);
+    }
+    tell_leader();
+
+    // The snapshot can become outdated during this wait, but each commit has a condition.
+    if (lease.session.empty()) {
+      const bool goes_on = co_await await_renewal();
+      if (!goes_on || lease.session.empty()) co_return Duration(1ms);
+    }
+    const auto place = line.place_of(lease.session, snapshot);
+    const bool is_stalled =
+        line.has_missed_turn(lock == nullptr ? place.first : nullptr, asked, clock.now());
+    if (clock.now() < stand_back_until) co_return co_await stand_back(snapshot, place);
+
+    // The key is left over from an earlier grant. Each grant needs a higher token than the one before,
+    // and only a new key gets a higher token. But if an earlier process with our name has bound the
+    // key, wait until its session ends: other programs might still rely on that grant.
+    if (lock != nullptr && holder == options.self &&
+        (lock->owner.empty() || lock->owner == lease.session))
+      co_return co_await erase(*lock);
+    if (lock == nullptr && place.ahead == 0) co_return co_await take(place.own);
+    if (is_stalled) co_return co_await erase(*place.first);
+    if (place.own == nullptr) co_return co_await join_line();
+    co_return co_await wait_for_turn(snapshot, lock, place);
   }
 
   boost::asio::any_io_executor executor;
@@ -284,8 +335,8 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
   std::optional<NodeName> told_leader;
   TimePoint stand_back_until{};
   bool waits_in_line = false;
-  Duration rest = first_rest;
-  std::mt19937_64 random{std::hash<std::string>{}(options.self.str())};
+  dcs::KeyWatch* key_watch = nullptr;  // null: watch the whole scope
+  WaitingLine line{options.key};
   bool at_risk_told = false;
   bool look_again = false;
   bool stopping = false;
@@ -324,6 +375,7 @@ NodeName Election::leader() const {
 
 void Election::wait_in_line() noexcept {
   impl_->waits_in_line = true;
+  impl_->key_watch = dynamic_cast<dcs::KeyWatch*>(&impl_->store);
 }
 
 void Election::stop() {
@@ -355,8 +407,8 @@ Async<void> Election::run() {
   while (going) {
     const auto next = impl->check_deadline();
     if (std::exchange(impl->look_again, false)) {
-      // The campaign might still assume that we hold the key, and wait for the key to change.
-      // Restart the campaign, so that it looks at the key now.
+      // The campaign might still assume that we hold the key or a place in line, and wait for a
+      // change. Restart the campaign, so that it looks at the keys now.
       impl->calls->cancel(campaign);
       campaign = impl->calls->start(impl->campaign());
     }

@@ -39,6 +39,8 @@ enum class Released {
 // holder relies on the longer lease until its next renewal. The store then replaces the session, and
 // the holder gets `lost` without `at_risk`. The lock becomes free when the old session expires.
 //
+// Waiters get the lock in their order of arrival. Each has a key that begins with `KEY-next`.
+//
 // There are two ways to protect work that must not be done twice. Either it ends before the
 // deadline, or it sends the token to the service that it changes. The token grows with each grant
 // of the lock, so the service can refuse requests with an older token.
@@ -86,9 +88,8 @@ class Election {
   // errc::invalid_argument: a listener is missing, or the ttl is outside the store's limits.
   Async<void> run();
   void stop();
-  // For many participants. Only one of them then watches the lock, and takes it as soon as it is
-  // free. The others read the store at least every 3 s, so `leader` is late and can omit a holder.
-  // Call it before run().
+  // For many participants. A waiter then no longer follows each change of the store, so `leader` is
+  // late and can omit a holder. Call it before run().
   void wait_in_line() noexcept;
 
   // Whether we may act as the leader at this moment. No I/O.

@@ -105,9 +105,9 @@ class LockRun {
     await_lock(patience);
     if (token_ != 0 && interrupted_by_ == 0) return run_command();
 
-    const auto holder = election_.leader();
     leave();
     if (interrupted_by_ != 0) return exit_of_signal(interrupted_by_);
+    const auto holder = last_holder();
     if (holder.empty())
       throw Stop(lock_exit::not_acquired,
                  fmt::format("The store has not granted the lock {} in time. Check that the store "
@@ -167,6 +167,15 @@ class LockRun {
 
     // Even without patience, the store needs time to grant a free lock.
     caller_.run_until([&] { return decided() || !election_.leader().empty(); }, store_limit);
+  }
+
+  // A waiter does not follow each change of the holder.
+  NodeName last_holder() {
+    const auto known = election_.leader();
+    if (known.empty() || command_.quiet) return known;
+    const auto seen = caller_.wait(store_.read(dcs::Freshness::linearizable, caller_.in(1s)));
+    const auto* lock = seen ? seen->find(election_key) : nullptr;
+    return lock != nullptr ? NodeName(lock->value) : known;
   }
 
   Exit run_command() {
