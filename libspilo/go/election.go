@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"context"
+	"os"
 	"runtime"
 	"time"
 )
@@ -36,8 +37,9 @@ type ElectionOptions struct {
 // An Election is one participant in the contest for a lock. At most one participant holds the lock.
 // It takes part from Start until Stop or Close.
 //
-// A process can be frozen just after it has checked the lock. So either end your work within
-// TimeLeft, or send the token to the service that you change.
+// Waiters get the lock in their order of arrival. Hold tells your work when it must end. A process
+// can be frozen just after it has checked the lock, so also send the token to the service that you
+// change.
 type Election struct {
 	service service[cElection]
 }
@@ -93,6 +95,36 @@ func (e *Election) WaitForLock(ctx context.Context) (uint64, error) {
 		return C.spilo_election_wait_for_lock(h, k.limit(forever), &token, k.error)
 	})
 	return uint64(token), err
+}
+
+// Hold is like WaitForLock, but also waits while the lease is at risk. The context held ends with
+// ctx, when the lock is given up or lost, or when only a third of the lease is left. If the store
+// answers again in time, the next call gives a new context with the same token.
+//
+// Call cancel when the work has ended. It keeps the lock.
+func (e *Election) Hold(ctx context.Context) (
+	held context.Context, token uint64, cancel context.CancelFunc, err error,
+) {
+	var granted C.uint64_t
+	var descriptor C.int
+	err = e.service.call(ctx, func(h cElection, k *call) C.int {
+		return C.spilo_election_hold(h, k.limit(forever), &granted, &descriptor, k.error)
+	})
+	if err != nil {
+		return nil, 0, nil, err
+	}
+
+	held, cancel = context.WithCancel(ctx)
+	ended := os.NewFile(uintptr(descriptor), "spilo hold")
+	go func() {
+		ended.Read(make([]byte, 8)) // an error ends the work, too
+		cancel()
+	}()
+	go func() {
+		<-held.Done()
+		ended.Close()
+	}()
+	return held, uint64(granted), cancel, nil
 }
 
 // Token is the fencing token if this participant holds the lock at this moment, else 0. It grows

@@ -121,6 +121,27 @@ static void lock_is_handed_over(void) {
   spilo_election_close(b);
 }
 
+static int is_readable(int descriptor) {
+  struct pollfd one = {descriptor, POLLIN, 0};
+  return poll(&one, 1, 0) == 1 && one.revents == POLLIN;
+}
+
+static void hold_ends_with_the_lock(void) {
+  spilo_election* a = participant("held", "a");
+  uint64_t token = 0, count = 0;
+  int first = 0, second = 0;
+  REFUSED(spilo_election_hold(a, 0, NULL, &first, &error), "start()");
+  CHECK(first == -1);
+  WORKS(spilo_election_start(a, NULL, NULL, &error));
+  WORKS(spilo_election_hold(a, patience, &token, &first, &error));
+  WORKS(spilo_election_hold(a, patience, NULL, &second, &error));
+  CHECK(token == spilo_election_token(a) && !is_readable(first));
+  spilo_election_close(a);
+  CHECK(read(first, &count, sizeof count) > 0 && is_readable(second));
+  close(first);
+  close(second);
+}
+
 static void election_waits_for_its_store(void) {
   spilo_election* a = participant("away", "a");
   sql("BEGIN EXCLUSIVE");
@@ -531,6 +552,7 @@ int main(int argc, char** argv) {
   options_are_checked();
   client_without_a_store();
   lock_is_handed_over();  // this creates the store
+  hold_ends_with_the_lock();
   put_cluster();
   callback_closes_its_election();
   event_loop_gets("demo", SPILO_OK);

@@ -64,6 +64,26 @@ TEST_CASE_FIXTURE(Participants, "election: resign, stop and destruction hand the
   CHECK(wait_until([&] { return must(a.leader(generous)).empty(); }, generous));
 }
 
+TEST_CASE_FIXTURE(Participants, "election: a hold ends before the lock is given up") {
+  auto other = open("b");
+  for (const std::string how : {"resign", "stop", "destruction"}) {
+    CAPTURE(how);
+    std::optional a = open("a");
+    must(a->start());
+    const auto hold = must(a->hold(generous));
+    CHECK(hold.token == a->token());
+    CHECK(must(a->hold(generous)).ended == hold.ended);
+    CHECK_FALSE(hold.ended.stop_requested());
+
+    std::string holder;
+    const std::stop_callback note(hold.ended, [&] { holder = *other.leader(generous); });
+    if (how == "resign") must(a->resign(generous));
+    if (how == "stop") must(a->stop(generous));
+    a.reset();
+    CHECK(holder == "a");
+  }
+}
+
 TEST_CASE_FIXTURE(Participants, "election: each change of the holder is reported") {
   Journal of_b;
   auto a = open("a");
@@ -122,12 +142,13 @@ TEST_CASE_FIXTURE(Participants, "election: a callback that blocks delays no rene
   std::latch release(1);
   auto a = open("a", 4s);
   must(a.start([&](Event, std::uint64_t) { release.wait(); }));
-  const auto token = must(a.wait_for_lock(generous));
+  const auto [token, ended] = must(a.hold(generous));
   const auto two_leases_later = std::chrono::steady_clock::now() + 8s;
   wait_until(
       [&] { return a.token() != token || std::chrono::steady_clock::now() > two_leases_later; },
       generous);
   CHECK(a.token() == token);
+  CHECK_FALSE(ended.stop_requested());
   release.count_down();
 }
 

@@ -44,6 +44,30 @@ func TestTheLockPassesFromOneParticipantToTheNext(t *testing.T) {
 	equal(t, must(b.WaitForLock(ctx)) > first, true)
 }
 
+func TestAHoldEndsWithTheLock(t *testing.T) {
+	a, ctx := participant(t, t.TempDir(), "a", spilo.ElectionOptions{}), patient(t)
+	ok(t, a.Start())
+	_, _, cancelFirst, err := a.Hold(ctx)
+	ok(t, err)
+	var jobs [2]context.Context
+	for i := range jobs {
+		held, token, cancel, err := a.Hold(context.Background())
+		ok(t, err)
+		defer cancel()
+		_, hasDeadline := held.Deadline()
+		equal(t, token == a.Token() && !hasDeadline, true)
+		jobs[i] = held
+	}
+
+	cancelFirst()
+	equal(t, must(a.Leader(ctx)), "a")
+	ok(t, jobs[0].Err())
+	ok(t, a.Resign(ctx))
+	for _, held := range jobs {
+		next(t, held.Done())
+	}
+}
+
 func TestCloseEndsTheCallsOfOtherGoroutines(t *testing.T) {
 	directory := t.TempDir()
 	holder := participant(t, directory, "a", spilo.ElectionOptions{})

@@ -34,6 +34,17 @@ class ElectionTest(Case):
         first.stop(timeout=PATIENCE)
         self.assertEqual(events, [(spilo.Event.ACQUIRED, token), (spilo.Event.LOST, token)])
 
+    def test_a_hold_ends_with_the_lock(self) -> None:
+        election = self.election("a")
+        election.start()
+        token, ended = election.hold(timeout=PATIENCE)
+        self.assertEqual(election.hold(), (election.token(), ended))
+        self.assertFalse(ended.is_set())
+
+        election.resign(timeout=PATIENCE)
+        self.assertTrue(ended.wait(PATIENCE))
+        self.assertRaises(spilo.TimedOutError, election.hold, timeout=0.01)
+
     def test_ctrl_c_ends_the_wait_but_not_the_election(self) -> None:
         first, second = self.election("a"), self.election("b")
         first.start()
@@ -79,7 +90,7 @@ class ElectionTest(Case):
         before = held()
         with spilo.Election(self.sqlite, "jobs", "a") as election:
             election.start()
-            election.wait_for_lock()
+            election.hold()
         until(lambda: all(now <= then for now, then in zip(held(), before)))
 
     def test_only_the_end_of_its_own_process_ends_a_forgotten_election(self) -> None:

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <stop_token>
 #include <string>
 
 #include "spilo/expected.hpp"
@@ -16,9 +17,10 @@ namespace spilo {
 /// One participant of an election. At most one participant holds the lock at a time, whatever
 /// happens to processes, the network or the store, as long as clocks run at nearly the same rate.
 ///
-/// A process can be frozen just after it has checked the lock. So either end your work within
-/// time_left(), or send the token to the service that you change. The token grows with each grant
-/// of the lock, so the service can refuse an older one.
+/// Waiters get the lock in their order of arrival. hold() tells your work when it must end.
+///
+/// A process can be frozen just after it has checked the lock. So also send the token to the service
+/// that you change. The token grows with each grant of the lock, so the service can refuse an older one.
 ///
 /// **Threads.** The election runs on a thread of its own, which receives none of your signals. Any
 /// thread can call any function at any time, also the callback. Only a move or the destruction must
@@ -43,6 +45,14 @@ class LeaderElection {
 
   /// Gets the name of the participant that holds the lock. Empty: no holder is known.
   using OnLeader = std::function<void(const std::string& leader)>;
+
+  /// The right to work under the lock.
+  struct Hold {
+    std::uint64_t token = 0;  ///< The token of the grant.
+    /// Is stopped when the lock is given up or lost, or when only a third of the lease is left. That
+    /// depends neither on the store nor on your other callbacks. A std::stop_callback must not block.
+    std::stop_token ended;
+  };
 
   /// Prepares the election. It contacts no server yet.
   /// \param store A URL, such as `sqlite:///var/lib/app.db` or `etcd3://10.0.0.1:2379`. For TLS and
@@ -78,6 +88,10 @@ class LeaderElection {
   /// Waits until this participant holds the lock, and returns the token. With Code::timed_out the
   /// message names the holder or the store's problem. Code::cancelled: the election was stopped.
   Expected<std::uint64_t> wait_for_lock(TimeLimit limit) const;
+
+  /// Like wait_for_lock(), but also waits while the lease is at risk. The lock can outlast a hold:
+  /// if the store answers again in time, the next call gives a new hold with the same token.
+  Expected<Hold> hold(TimeLimit limit) const;
 
   /// The token if this participant holds the lock at this moment, else 0. It does not wait, and
   /// reads the clock: so it becomes 0 at the end of the lease even if the election's thread hangs.

@@ -630,6 +630,10 @@ int spilo_election_wait_for_lock(spilo_election* election,
                                  int64_t limit_ms,
                                  uint64_t* token,
                                  char** error);
+/// spilo::LeaderElection::hold. `descriptor` becomes readable when the work must end: the lock was
+/// given up or lost, or only a third of the lease is left. Close it with close(). Since 0.6.0.
+int spilo_election_hold(
+    spilo_election* election, int64_t limit_ms, uint64_t* token, int* descriptor, char** error);
 /// The token if this participant holds the lock at this moment, else 0.
 uint64_t spilo_election_token(spilo_election* election);
 /// The milliseconds within which no other participant can get the lock. 0 without the lock.

@@ -9,7 +9,7 @@ Client shows and operates a cluster, Agent runs a node, and Election elects a le
 from ._agent import Agent
 from ._c import ANY_CLUSTER
 from ._client import Client
-from ._election import Election
+from ._election import Election, Hold
 from ._errors import (
     AmbiguousError,
     CancelledError,
@@ -73,6 +73,7 @@ __all__ = [
     "Explanation",
     "Finding",
     "FindingLevel",
+    "Hold",
     "InvalidArgumentError",
     "LIBRARY_VERSION",
     "Member",

@@ -2,22 +2,47 @@
 
 from __future__ import annotations
 
+import os
+import select
+import threading
 from collections.abc import Callable
+from ctypes import byref, c_uint64
+from typing import NamedTuple
 
 from . import _c as c
+from ._caller import Post
 from ._convert import decode, milliseconds
 from ._errors import opening_file
+from ._library import Handle
 from ._service import Service
 from ._values import Event, Path
+
+
+class Hold(NamedTuple):
+    """The right to work under the lock."""
+
+    token: int
+    # Is set when the lock is given up or lost, or when only a third of the lease is left.
+    ended: threading.Event
+
+
+def _set_when_readable(event: threading.Event, descriptor: int) -> None:
+    try:
+        poll = select.poll()
+        poll.register(descriptor, select.POLLIN)
+        poll.poll()
+    finally:
+        event.set()
+        os.close(descriptor)
 
 
 class Election(Service):
     """One participant of an election. At most one participant holds the lock at a time.
 
-    A process can be frozen just after it has checked the lock. So either end your work within
-    time_left(), or send token() to the service that you change. The participant takes part from
-    start() until stop(), close() or the end of the program. Callbacks come on a thread of the
-    library, and can call any method.
+    Waiters get the lock in their order of arrival. hold() tells your work when it must end. A
+    process can be frozen just after it has checked the lock, so also send the token to the service
+    that you change. The participant takes part from start() until stop(), close() or the end of the
+    program. Callbacks come on a thread of the library, and can call any method.
     """
 
     def __init__(self, store: Path, name: str, participant: str, *, ttl: float = 10) -> None:
@@ -31,6 +56,7 @@ class Election(Service):
         super().__init__(
             handle, c.election_clone, c.election_cancel, c.election_stop, stop_timeout=2
         )
+        self._hold: Hold | None = None
 
     def on_leader(self, callback: Callable[[str | None], object]) -> None:
         """Reports the holder of the lock, and each change. Call it before start()."""
@@ -49,6 +75,28 @@ class Election(Service):
     def wait_for_lock(self, *, timeout: float | None = None) -> int:
         """Waits until this participant holds the lock, and returns the token."""
         return self._read(c.election_wait_for_lock, timeout=timeout)
+
+    def hold(self, *, timeout: float | None = None) -> Hold:
+        """Like wait_for_lock(), but also waits while the lease is at risk.
+
+        If the store answers again in time, the next call gives a new hold with the same token.
+        """
+
+        def wait(handle: Handle, _: Post) -> Hold:
+            token = c_uint64()
+            descriptor = c.election_hold(handle, milliseconds(timeout), byref(token))
+            hold = self._hold
+            if hold and hold.token == token.value and not hold.ended.is_set():
+                os.close(descriptor)  # one thread serves all calls during a hold
+                return hold
+
+            hold = Hold(token.value, threading.Event())
+            arguments = hold.ended, descriptor
+            threading.Thread(target=_set_when_readable, args=arguments, daemon=True).start()
+            self._hold = hold
+            return hold
+
+        return self._call(wait, changes=False)
 
     def token(self) -> int | None:
         """The token if this participant holds the lock at this moment. It grows with each grant."""

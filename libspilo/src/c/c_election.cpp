@@ -2,8 +2,12 @@
 // function uses the handle after its call.
 #include "boundary.hpp"
 #include "spilo/election.hpp"
+#include "stop_descriptor.hpp"
 
-struct spilo_election : spilo::LeaderElection {};
+struct spilo_election : spilo::LeaderElection {
+  // The clones share it.
+  std::shared_ptr<spilo::c::StopDescriptor> holds = std::make_shared<spilo::c::StopDescriptor>();
+};
 
 namespace spilo::c {
 
@@ -63,6 +67,19 @@ int spilo_election_wait_for_lock(spilo_election* election,
   return guarded(error, wait, token);
 }
 
+int spilo_election_hold(
+    spilo_election* election, int64_t limit_ms, uint64_t* token, int* descriptor, char** error) {
+  const auto wait = [&] {
+    auto& out = *given(descriptor, "descriptor");
+    const auto holds = given(election, "election")->holds;
+    const auto hold = value_of(election->hold(TimeLimit(limit_ms)));
+    out = value_of(holds->open(hold.ended));
+    if (token != nullptr) *token = hold.token;
+  };
+  if (descriptor != nullptr) *descriptor = -1;
+  return guarded(error, wait, token);
+}
+
 uint64_t spilo_election_token(spilo_election* election) {
   return election != nullptr ? election->token() : 0;
 }
@@ -94,7 +111,7 @@ void spilo_election_cancel(spilo_election* election) {
 int spilo_election_clone(spilo_election* election, spilo_election** clone, char** error) {
   const auto make = [&] {
     auto& out = *given(clone, "clone");
-    out = new spilo_election{given(election, "election")->clone()};
+    out = new spilo_election{given(election, "election")->clone(), election->holds};
   };
   return guarded(error, make, clone);
 }

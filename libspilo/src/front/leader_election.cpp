@@ -51,6 +51,9 @@ struct LeaderElection::Impl {
     Phase phase = Phase::opened;
     std::uint64_t token = 0;
     TimePoint until{};
+    TimePoint work_until{};  // when a hold ends without a renewal
+    std::stop_source hold{std::nostopstate};
+    std::uint64_t hold_token = 0;
   };
 
   ~Impl() { worker.close(); }
@@ -64,7 +67,7 @@ struct LeaderElection::Impl {
     if (options.has_error()) co_return options.error();
     Election::Listener listener;
     listener.acquired = [this](std::uint64_t token) { tell(Event::acquired, token); };
-    listener.renewed = [this](TimePoint) { show(); };
+    listener.renewed = [this](TimePoint) { show(false); };
     listener.at_risk = [this](TimePoint) { tell(Event::at_risk, *election->token()); };
     listener.lost = [this](std::uint64_t token, const std::string&) { tell(Event::lost, token); };
     listener.leader = [this](const NodeName& holder) {
@@ -74,15 +77,16 @@ struct LeaderElection::Impl {
     co_return Result<void>();
   }
 
-  void show() {
-    shown.change([this](State& state) {
+  void show(bool at_risk) {
+    shown.change([&](State& state) {
       state.token = election->token().value_or(0);
       state.until = election->deadline();
+      state.work_until = at_risk ? TimePoint{} : state.until - left(state) / 3;
     });
   }
 
   void tell(Event event, std::uint64_t token) {
-    show();
+    show(event == Event::at_risk);
     if (*on_event) callbacks.post([to = on_event, event, token] { (*to)(event, token); });
   }
 
@@ -140,8 +144,58 @@ struct LeaderElection::Impl {
     return state.phase == Phase::started && left(state) > Duration{} ? state.token : 0;
   }
 
+  // The token if work may go on, else 0.
+  std::uint64_t token_for_work(const State& state) const {
+    return worker.clock().now() < state.work_until ? token(state) : 0;
+  }
+
+  // Waits until `token_in` gives a token.
+  Expected<std::uint64_t> await(std::uint64_t (Impl::*token_in)(const State&) const,
+                                TimeLimit limit,
+                                const Handle& handle);
+
+  // All holds of a grant share one source until it is stopped.
+  Hold hold_of(std::uint64_t grant) {
+    std::stop_source outdated(std::nostopstate);
+    Hold out{grant, {}};
+    shown.change([&](State& state) {
+      const bool is_current = token_for_work(state) == grant;
+      if (!is_current) {
+        outdated = std::stop_source();
+        out.ended = outdated.get_token();
+        return;
+      }
+      if (state.hold_token != grant || state.hold.stop_requested()) {
+        outdated = std::exchange(state.hold, std::stop_source());
+        state.hold_token = grant;
+        alarms.post([this, grant, source = state.hold] { end_in_time(grant, source); });
+      }
+      out.ended = state.hold.get_token();
+    });
+    outdated.request_stop();
+    return out;
+  }
+
+  // Reads the clock, so the work ends even if the worker's thread hangs. The waits are short, because
+  // their timer stands still while the machine is suspended.
+  void end_in_time(std::uint64_t grant, std::stop_source source) const {
+    const auto is_over = [&](const State& state) {
+      return token_for_work(state) != grant || source.stop_requested();
+    };
+    for (auto state = shown.get(); !is_over(state);)
+      state = shown.wait(std::min<Duration>(state.work_until - worker.clock().now(), 1s), is_over);
+    source.request_stop();  // a stop_callback can destroy this object
+  }
+
+  // Call this before the lock is given up.
+  void end_hold() {
+    shown.get().hold.request_stop();
+    shown.wake();
+  }
+
   Expected<void> stop(TimeLimit limit, const std::atomic<bool>* cancelled = nullptr) {
     shown.change([](State& state) { state.phase = Phase::stopped; });
+    end_hold();
     // This also happens if the call below is given up before it begins.
     worker.post([this] { election->stop(); });
     auto left =
@@ -158,10 +212,12 @@ struct LeaderElection::Impl {
     shown.change([](State& state) { state.phase = Phase::stopped; });
     worker.close();
     callbacks.close();
+    alarms.close();
   }
 
   front::Worker worker;
   front::Callbacks callbacks;
+  front::Callbacks alarms;  // ends the holds, also while a callback blocks
   front::Shown<State> shown;
   std::shared_ptr<const OnEvent> on_event;
   std::shared_ptr<const OnLeader> on_leader = std::make_shared<const OnLeader>();
@@ -252,32 +308,34 @@ Expected<void> LeaderElection::start(OnEvent on_event) {
     state.phase = Impl::Phase::started;
     self->on_event = std::make_shared<const OnEvent>(std::move(on_event));
     self->callbacks.adopt_signal_mask();
+    self->alarms.adopt_signal_mask();
     self->worker.start([self] { return self->run(); });
     out = {};
   });
   return out;
 }
 
-Expected<std::uint64_t> LeaderElection::wait_for_lock(TimeLimit limit) const {
-  const auto impl = impl_;
-  const auto handle = handle_;
-  if (!impl) return front::closed();
+Expected<std::uint64_t> LeaderElection::Impl::await(std::uint64_t (Impl::*token_in)(const State&)
+                                                        const,
+                                                    TimeLimit limit,
+                                                    const Handle& handle) {
   std::uint64_t held = 0;
-  const auto state = impl->shown.wait(front::span_of(limit), [&](const Impl::State& s) {
-    held = impl->token(s);
-    return held != 0 || s.phase != Impl::Phase::started || handle->cancelled;
+  const auto state = shown.wait(front::span_of(limit), [&](const State& s) {
+    held = (this->*token_in)(s);
+    return held != 0 || s.phase != Phase::started || handle.cancelled;
   });
-  if (handle->cancelled) return front::cancelled_early();
+  if (handle.cancelled) return front::cancelled_early();
   if (held != 0) return held;
-  if (state.phase == Impl::Phase::opened)
+  if (state.phase == Phase::opened)
     return Failure{Code::invalid_argument, "the election has not begun; call start() first"};
-  if (state.phase == Impl::Phase::stopped)
-    return Failure{Code::cancelled, "the election was stopped"};
-  const auto holder = impl->worker.call<std::string>(
-      0ms,
-      [self = impl.get()](TimePoint now) { return self->leader(now + 500ms); },
-      &handle->cancelled);
-  if (handle->cancelled) return front::cancelled_early();
+  if (state.phase == Phase::stopped) return Failure{Code::cancelled, "the election was stopped"};
+  if (token(state) != 0)
+    return Failure{Code::timed_out,
+                   store.description + " has not renewed the lease in time, so it may soon expire",
+                   Reason::store_unavailable};
+  const auto holder = worker.call<std::string>(
+      0ms, [this](TimePoint now) { return leader(now + 500ms); }, &handle.cancelled);
+  if (handle.cancelled) return front::cancelled_early();
   if (!holder) {
     const auto reason = holder.error().reason;
     return Failure{Code::timed_out,
@@ -287,6 +345,22 @@ Expected<std::uint64_t> LeaderElection::wait_for_lock(TimeLimit limit) const {
   if (holder->empty())
     return Failure{Code::timed_out, "the lock is free, but this participant has not got it yet"};
   return Failure{Code::timed_out, *holder + " holds the lock", Reason::lock_held};
+}
+
+Expected<std::uint64_t> LeaderElection::wait_for_lock(TimeLimit limit) const {
+  const auto impl = impl_;
+  const auto handle = handle_;
+  if (!impl) return front::closed();
+  return impl->await(&Impl::token, limit, *handle);
+}
+
+Expected<LeaderElection::Hold> LeaderElection::hold(TimeLimit limit) const {
+  const auto impl = impl_;
+  const auto handle = handle_;
+  if (!impl) return front::closed();
+  const auto token = impl->await(&Impl::token_for_work, limit, *handle);
+  if (!token) return token.error();
+  return impl->hold_of(*token);
 }
 
 std::uint64_t LeaderElection::token() const {
@@ -316,6 +390,9 @@ Expected<void> LeaderElection::resign(TimeLimit limit) {
   const auto impl = impl_;
   const auto handle = handle_;
   if (!impl) return front::closed();
+  if (handle->cancelled) return front::cancelled_early();
+
+  impl->end_hold();
   return impl->worker.call<void>(
       limit,
       [self = impl.get()](TimePoint deadline) { return self->resign(deadline); },
