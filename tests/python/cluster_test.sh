@@ -20,6 +20,7 @@ check "it is typed" test -e "$WORK/site/spilo/py.typed"
 cp "$here"/{on_cluster,support}.py "$here/../../examples/embedding/restart_all.py" "$WORK"
 chmod -R a+rX "$WORK"/{site,*.py}
 environment=(WORK="$WORK" TMPDIR="$WORK" PYTHONPATH="$WORK/site" LD_LIBRARY_PATH="$2" SPILO_GUARD_PATH="$BIN/spilo-guard")
+environment+=(PSQL="$PG_BIN/psql" N1="$(conninfo n1)")
 python() { (cd "$WORK" && as_user env "${environment[@]}" /usr/bin/python3 "$@"); }
 
 need "n1 leads" soon leader_is n1

@@ -4,6 +4,7 @@ import dataclasses
 import json
 import logging
 import os
+import subprocess
 import threading
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
@@ -25,6 +26,7 @@ class ClusterTest(Case):
             self.change_configuration()
             self.schedule_and_flush()
             self.get_refusals()
+            self.spare_a_transaction()
             self.interrupt_a_switchover()
             self.show_the_past()
             self.print_results()
@@ -129,6 +131,17 @@ class ClusterTest(Case):
         self.assertRaisesRegex(spilo.Error, "99", client.upgrade, 99)
         self.assertRaisesRegex(spilo.InvalidArgumentError, "ttl", client.patch_config, {"ttl": "x"})
         self.assertEqual(client.rolling_restart(["n2"], if_pending=True), ())
+
+    def spare_a_transaction(self) -> None:
+        psql = [os.environ["PSQL"], "-XAtq", os.environ["N1"]]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(psql, stdin=pipe, stdout=pipe, text=True, bufsize=1) as session:
+            assert session.stdin and session.stdout
+            session.stdin.write("BEGIN; SELECT txid_current(), pg_sleep(2);\n")
+            session.stdout.readline()
+            with self.assertRaises(spilo.Error) as caught:
+                self.client.switchover("n2", no_terminate=True, timeout=PATIENCE)
+        self.assertEqual(caught.exception.reason, "running_work")
 
     def interrupt_a_switchover(self) -> None:
         def interrupt(phase: spilo.Phase) -> None:

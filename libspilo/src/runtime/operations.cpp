@@ -204,6 +204,8 @@ void Operations::explain(Outcome& failure, std::uint64_t since) const {
       continue;
     failure.reason = at->last_sentence.empty() ? at->sentence : at->last_sentence;
     if (at->outcome == ha::Outcome::lacks_candidate) failure.code = ReplyCode::no_candidate;
+    if (at->rule == "handover-failed")
+      failure.cause = parse_reason(at->inputs.get_string("last_task_failure"));
     return;
   }
 }

@@ -5,6 +5,7 @@
 
 #include "ha/writers/overlap.hpp"
 #include "ha/writers/silence.hpp"
+#include "spilo/expected.hpp"
 
 namespace spilo {
 
@@ -118,6 +119,8 @@ DecisionRecord make_record(const ha::Machine& machine,
     inputs.set("lsn", to_text(facts.node->last_lsn()));
   }
   if (facts.task) inputs.set("task", std::string(ha::to_text(facts.task->task.kind)));
+  if (const auto& last = facts.last_task; last && last->failure && last->failure->reason())
+    inputs.set("last_task_failure", to_text(*last->failure->reason()));
   record.inputs = std::move(inputs);
   return record;
 }

@@ -309,7 +309,9 @@ Report abort_upgrade(Cluster& cluster, const ClusterView& before) {
     const bool is_off = record.phase() == Phase::refused || record.phase() == Phase::undone;
     if (record.id != seen.id || !is_off)
       return {Exit::unknown,
-              fmt::format("The abort is not confirmed: {}. Repeat it.", ended.error().text())};
+              fmt::format("The abort is not confirmed: {}. Repeat it.", ended.error().text()),
+              "",
+              reason_of_store(ended.error())};
     ended = record;
   }
   if (ended.has_error()) {

@@ -252,6 +252,7 @@ class Handover {
   HandoverReport without_api(const Error& error) {
     if (!cluster_.has_store())
       throw Stop(is_certain(error) ? Exit::error : Exit::unknown,
+                 reason_of_member(error),
                  fmt::format("The node gave no answer: {}. Without a store (-c or -d) there is no "
                              "other way to ask for a {}.",
                              error.text(),

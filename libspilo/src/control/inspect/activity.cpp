@@ -58,6 +58,7 @@ std::vector<events::Entry> read_events(Cluster& cluster) {
   const auto rows = json::parse(answer.has_value() && answer->ok() ? answer->body : "");
   if (rows.has_error() || !rows->is_array())
     throw Stop(Exit::error,
+               reason_of_no_list(answer),
                fmt::format("The {} tells no events: {}", cluster.where(), why_no_list(answer)));
   std::vector<events::Entry> out;
   for (const auto& row : *rows->as_array()) out.push_back(events::parse_entry(row));

@@ -80,7 +80,7 @@ bool SparedWork::await(const Member& member) {
   }
 }
 
-bool SparedWork::must_repeat(const Member& member, const Report& outcome) {
+bool SparedWork::was_called_off(const Member& member, Report& outcome) {
   const auto before = before_;
   if (!before) return false;
   look(member);
@@ -88,10 +88,15 @@ bool SparedWork::must_repeat(const Member& member, const Report& outcome) {
 
   if (before_->done > before->done && !before_->terminated.empty())
     terminated_.push_back(fmt::format("on {}: {}", member.name.str(), before_->terminated));
-  const bool was_called_off = before_->called_off > before->called_off &&
-                              before_->done == before->done &&
-                              (outcome.code == Exit::failed || outcome.code == Exit::refused);
-  if (!was_called_off) return false;
+  const bool called_off = before_->called_off > before->called_off &&
+                          before_->done == before->done &&
+                          (outcome.code == Exit::failed || outcome.code == Exit::refused);
+  if (called_off) outcome.reason = Reason::running_work;
+  return called_off;
+}
+
+bool SparedWork::must_repeat(const Member& member, Report& outcome) {
+  if (!was_called_off(member, outcome)) return false;
 
   // Each attempt can hold the routers' clients.
   auto& caller = cluster_.caller();

@@ -33,9 +33,11 @@ class SparedWork {
   void schedule(const Member& member);
   // What the agent must check once more at its stop, because work can begin until then.
   Spares for_agent() const noexcept { return before_ ? patience_.spares : Spares::nothing; }
-  // Call this after the stop. Returns true if the agent has called the stop off for new work, and
-  // time is left for another attempt.
-  bool must_repeat(const Member& member, const Report& outcome);
+  // Call this after the stop. True if the agent has called it off for running work: `outcome` then
+  // gets that reason.
+  bool was_called_off(const Member& member, Report& outcome);
+  // Like was_called_off(), but true only if time is left for another attempt.
+  bool must_repeat(const Member& member, Report& outcome);
   // Makes these calls around `stop`. Its report tells of a time that is over.
   Report around(const Member& member, const std::function<Report()>& stop);
 

@@ -87,16 +87,17 @@ class RollingRestart {
     const TimePoint to_return = has_begun_ ? to_recover : caller_.in(2 * timing.loop_wait + 2s);
 
     mark_ = Lsn{};
+    Kind at_limit = Kind::fail;  // after a delay, the refusal has the delay's reason
     for (std::string told;;) {
       observe();
       const TimePoint now = caller_.clock().now();
       // After the caller's limit each question fails, and all members would seem to be down.
       if (caller_.in(1s) <= now)
-        return {
-            Kind::fail, {}, "the time limit has passed" + (told.empty() ? "" : ", and " + told)};
+        return {at_limit, {}, "the time limit has passed" + (told.empty() ? "" : ", and " + told)};
 
       Step step = rolling::next_step(now_, progress_);
       if (!is_delay(step) || now >= (step.kind == Kind::wait ? to_recover : to_return)) return step;
+      at_limit = step.kind;
 
       if (now > began + 1s && std::exchange(told, step.reason) != step.reason)
         tell(step.member, "waiting", step.reason);

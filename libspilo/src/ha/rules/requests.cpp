@@ -123,7 +123,8 @@ void reply_with_result(Plan& plan,
   plan.reply(request.id,
              503,
              fmt::format("{} failed: {}", verb(request.kind), failure->text()),
-             ReplyCode::failed);
+             ReplyCode::failed,
+             failure->reason());
 }
 
 void cancel_restart(Plan& plan, const OperatorRequest& request) {

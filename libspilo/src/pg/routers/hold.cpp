@@ -9,6 +9,7 @@
 #include "model/codec.hpp"
 #include "routers/router_database.hpp"
 #include "routers/session_survey.hpp"
+#include "spilo/expected.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -370,7 +371,8 @@ Async<void> Hold::stop_despite(std::string obstacle) {
   if (obstacle.empty()) co_return Result<void>{};
 
   if (mode_ == ha::HoldMode::no_terminate)
-    co_return Error(errc::cancelled, obstacle + ". Try again later, or without --no-terminate");
+    co_return Error(errc::cancelled, obstacle + ". Try again later, or without --no-terminate")
+        .because(Reason::running_work);
   say(obstacle + ". The stop terminates open transactions", LogLevel::warning);
   co_return Result<void>{};
 }

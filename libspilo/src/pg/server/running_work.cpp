@@ -5,6 +5,7 @@
 
 #include "core/numbers.hpp"
 #include "routers/router_database.hpp"
+#include "spilo/expected.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -137,7 +138,8 @@ Async<std::string> WorkCheck::check(Spares spares) {
   if (spared.empty()) co_return work->all;
 
   ++stops.called_off;
-  co_return Error(errc::cancelled, "the stop would terminate " + spared);
+  co_return Error(errc::cancelled, "the stop would terminate " + spared)
+      .because(Reason::running_work);
 }
 
 // Work can begin during the checkpoint. The first check spares the clients a needless hold.
