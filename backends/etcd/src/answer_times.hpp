@@ -12,8 +12,9 @@ class AnswerTimes {
  public:
   // A call is overdue after three usual answer times. So a slow or distant store gets no repeats.
   Duration patience() const noexcept {
-    return std::max<Duration>(std::chrono::milliseconds(100), 3 * usual_);
+    return std::max<Duration>({std::chrono::milliseconds(100), least_, 3 * usual_});
   }
+  void wait_at_least(Duration patience) noexcept { least_ = patience; }
   // How long a repeat stays open. This limits the number of connections.
   Duration repeat_lifetime() const noexcept { return 20 * patience(); }
   // A member is silent if it answers no read for so long, while another member does.
@@ -36,6 +37,7 @@ class AnswerTimes {
 
  private:
   Duration usual_{};
+  Duration least_{};
   TimePoint outage_since_ = TimePoint::max();
 };
 

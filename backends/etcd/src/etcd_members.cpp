@@ -57,6 +57,7 @@ Members::Members(asio::any_io_executor executor, Clock& clock, Options options)
       options_(std::move(options)),
       http_(std::move(executor), clock, http_options(options_)),
       random_(options_.seed) {
+  if (options_.in_crowd) times_.wait_at_least(3s);  // until the ttl is known
   for (const auto& url : options_.endpoints) {
     if (options_.username.empty() && !url.user().empty()) {
       options_.username = url.user();

@@ -89,6 +89,7 @@ class Members {
   void ttl(Duration length) noexcept {
     ttl_ = length;
     learn_every_ = 10 * length;
+    if (options_.in_crowd) times_.wait_at_least(length / 10);
   }
 
   // Sets the end of our lease. If answers then seem to come from another cluster, the client accepts

@@ -45,6 +45,9 @@ struct Options {
   //  - API v2 has any keys below `base`, and the cluster does not exist in API v3 yet.
   // This check takes a few more requests before the first answer.
   bool refuse_v2_cluster = false;
+  // For a client among many that start together. It repeats an overdue call only after a tenth of its
+  // ttl, because the repeats of a crowd would keep a busy etcd from answering any call.
+  bool in_crowd = false;
   std::string username;  // empty: no authentication
   std::string password;
   net::TlsOptions tls;

@@ -160,9 +160,9 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
 
   Duration retry_after() const { return ha::times::store_retry(options.ttl); }
 
-  // Waits for a renewal of the lease, but at most for retry_after(). False: the campaign is to end.
+  // Waits for a renewal of the lease, but at most for third(). False: the campaign is to end.
   awaitable<bool> await_renewal() {
-    co_await pause_until(clock, clock.now() + retry_after(), renewal);
+    co_await pause_until(clock, clock.now() + third(), renewal);
     const bool cancelled = co_await is_cancelled();
     co_return !cancelled && !stopping;
   }
@@ -298,10 +298,11 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     }
     tell_leader();
 
-    // The snapshot can become outdated during this wait, but each commit has a condition.
+    // The snapshot can become outdated during this wait, but each commit has a condition. After a long
+    // wait, other participants may have joined the line.
     if (lease.session.empty()) {
       const bool goes_on = co_await await_renewal();
-      if (!goes_on || lease.session.empty()) co_return Duration(1ms);
+      if (!goes_on || lease.session.empty() || clock.now() > asked + 1s) co_return Duration(1ms);
     }
     const auto place = line.place_of(lease.session, snapshot);
     const bool is_stalled =
