@@ -7,6 +7,7 @@ $check = $db->prepare("SELECT count(*) || ' ' || max(id) FROM orders WHERE drive
 
 for ($n = 1;; ++$n) {
   $db->prepare("INSERT INTO orders (driver, n) VALUES ($driver, ?)")->execute([$n]);
+  if ($n % 2) usleep(100000); // a late client, whose session moves before the next request
   $id = $db->lastInsertId();
   $check->execute([$argv[1]]);
   if ($check->fetchColumn() !== "$n $id") throw new Exception("row $n is wrong");
