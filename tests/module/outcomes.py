@@ -150,7 +150,14 @@ def risks_are_reported() -> None:
     expect(risks("BEGIN", "SELECT pg_try_advisory_lock(77)"), UNSETTLED)
     expect(risks("SET a.b = 1; COMMIT; BEGIN"), UNSETTLED)
     expect(risks("SET a.b = 1; COMMIT; BEGIN", "END"), 0)
-    expect(risks("SET synchronous_commit = off", insert), UNCONFIRMED)
+    # The WAL writer could flush this commit before a slow backend reports it.
+    admin = Session()
+    wal_writer = int(admin.ask("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"))
+    os.kill(wal_writer, signal.SIGSTOP)
+    try:
+        expect(risks("SET synchronous_commit = off", insert), UNCONFIRMED)
+    finally:
+        os.kill(wal_writer, signal.SIGCONT)
     expect(risks("BEGIN", "TABLE job", "SELECT 1") & ACTED_OUTSIDE, ACTED_OUTSIDE)
     expect(risks("BEGIN", "TABLE job", "END") & ACTED_OUTSIDE, 0)
     expect(risks("SELECT 1", reports="2"), UNMARKED)
