@@ -390,12 +390,12 @@ TEST_CASE("operations: configuration") {
               .status == 200);
     CHECK(f.dcs.revision() == before);
   }
-  SUBCASE("somebody else is faster") {
+  SUBCASE("another client writes first") {
     f.dcs.link(f.n1).latency_min = f.dcs.link(f.n1).latency_max = 20ms;
     f.world.after(50ms, [&f] { f.put("config", R"({"ttl":30})"); });
-    out = f.run(f.operations.patch_config(*json::parse(R"({"ttl":25})")));
-    CHECK(out.status == 409);
-    CHECK(f.peek("config") == R"({"ttl":30})");
+    out = f.run(f.operations.patch_config(*json::parse(R"({"loop_wait":3})")));
+    CHECK(out.status == 200);
+    CHECK(f.peek("config") == R"({"ttl":30,"loop_wait":3})");
   }
   SUBCASE("no configuration at all") {
     f.dcs.erase(f.scope, "config");

@@ -596,27 +596,32 @@ asio::awaitable<Outcome> Operations::patch_config(json::Value patch) {
     co_return Outcome(400, "the configuration was not changed: a patch is a JSON object");
   // Merging many keys is slow, so refuse such a patch first.
   if (auto refusal = refuse_large_config(patch, store_.store())) co_return std::move(*refusal);
-  auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
-  if (!view) co_return store_failed("the configuration was not changed", view.error());
-  const json::Value before = view->config ? view->config->document : view->unusable_config;
-  if (!before.is_object())
-    co_return Outcome(503,
-                      "the configuration was not changed: the store has no usable configuration to "
-                      "merge into; replace it as a whole (PUT /config)",
-                      Reason::no_config);
-  json::Value document = before;
-  if (!json::merge_patch(document, patch)) {
-    Outcome out(200, "nothing to change");
-    out.document = std::move(document);
-    co_return out;
+  // One of the competing requests wins each round. Clients wait 5 s for the answer.
+  const TimePoint until = store_.clock().now() + seconds(2);
+  for (;;) {
+    auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
+    if (!view) co_return store_failed("the configuration was not changed", view.error());
+    const json::Value before = view->config ? view->config->document : view->unusable_config;
+    if (!before.is_object())
+      co_return Outcome(
+          503,
+          "the configuration was not changed: the store has no usable configuration to "
+          "merge into; replace it as a whole (PUT /config)",
+          Reason::no_config);
+    json::Value document = before;
+    if (!json::merge_patch(document, patch)) {
+      Outcome out(200, "nothing to change");
+      out.document = std::move(document);
+      co_return out;
+    }
+    if (auto refusal = refuse_large_config(document, store_.store())) co_return std::move(*refusal);
+    auto violations = violations_of_change(before, document);
+    if (!violations.empty()) co_return invalid_config(std::move(violations));
+    auto adjusted = adjustments_of_change(before, document);
+    Outcome out = co_await write_config(std::move(document), view->config_version);
+    if (out.ok()) out.violations = std::move(adjusted);
+    if (out.status != 409 || store_.clock().now() >= until) co_return out;
   }
-  if (auto refusal = refuse_large_config(document, store_.store())) co_return std::move(*refusal);
-  auto violations = violations_of_change(before, document);
-  if (!violations.empty()) co_return invalid_config(std::move(violations));
-  auto adjusted = adjustments_of_change(before, document);
-  Outcome out = co_await write_config(std::move(document), view->config_version);
-  if (out.ok()) out.violations = std::move(adjusted);
-  co_return out;
 }
 
 asio::awaitable<Outcome> Operations::replace_config(json::Value document) {
