@@ -102,7 +102,9 @@ awaitable<net::HttpResponse> EventRecorder::handle(rest::Request request) {
   const auto& method = request.method();
   const rest::Target target(request.target());
   const bool reads = method == "GET" || method == "HEAD" || method == "OPTIONS";
-  if (!reads && target.first_segment() != "failsafe") return handle_change(std::move(request));
+  const bool is_routine =
+      target.first_segment() == "failsafe" || target.first_segment() == "wakeup";
+  if (!reads && !is_routine) return handle_change(std::move(request));
   if (method != "GET" || target.first_segment() != "events")
     return api_->handle(std::move(request));
 

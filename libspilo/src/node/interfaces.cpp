@@ -88,6 +88,9 @@ bool Node::Impl::open_rest() {
   };
   control.refresh = [this](Duration age, TimePoint deadline) { return refresh(age, deadline); };
   control.reload = reload_asked;
+  control.wake_up = [this] {
+    if (supervisor) supervisor->post(ha::StoreChanged{});
+  };
   control.measure = [this] {
     const auto status = board.get();
     const bool answers = rest::server_answers(*status) && status->task.empty();

@@ -214,6 +214,9 @@ RestApi::Reply RestApi::handle(Request request) {
       co_return co_await abort_upgrade(operations_.store(), clock_.now() + store_patience);
     case Action::remove_member:
       co_return co_await remove_member(std::move(request));
+    case Action::wake_up:
+      if (node_.wake_up) node_.wake_up();
+      co_return text_reply(202, "wakeup scheduled");
     default:
       co_return co_await read(action, std::move(request));
   }

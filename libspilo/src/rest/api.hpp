@@ -33,6 +33,7 @@ struct NodeControl {
   std::function<boost::asio::awaitable<Usage>()> measure = {};
   // Called for each request that AccessControl refuses.
   std::function<void(const Request&, const net::HttpResponse&)> refused = {};
+  std::function<void()> wake_up = {};
 };
 
 // The clock, the board and the operations must outlive this object. Use all four on the same

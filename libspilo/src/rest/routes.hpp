@@ -34,6 +34,7 @@ enum class Action {
   begin_upgrade,
   abort_upgrade,
   remove_member,
+  wake_up,
 };
 
 enum class Caller {
