@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::string_view sections[] = {"etcd3", "etcd"};
 constexpr std::string_view reloadable[] = {
-    "username", "password", "cacert", "cert", "key", "key_password", "verify"};
+    "username", "password", "cacert", "cert", "key", "key_password", "verify", "verify_hostname"};
 constexpr Key keys[] = {
     {"hosts", Kind::texts, "", "the servers: `host:port` or URLs. `hosts` is a list"},
     {"host"},
@@ -34,7 +34,11 @@ constexpr Key keys[] = {
     {"cert", Kind::text, "", "certificate that is shown to the servers"},
     {"key"},
     {"key_password"},
-    {"verify", Kind::boolean, "`true`", "the servers' certificates are checked"}};
+    {"verify", Kind::boolean, "`true`", "the servers' certificates are checked"},
+    {"verify_hostname",
+     Kind::boolean,
+     "`true`",
+     "`false` accepts each certificate of the CA, whatever host it names"}};
 
 void read(const json::Value&, const Section& section, StoreOptions& options, Reporter& report) {
   auto username = section.text("username");
@@ -82,6 +86,7 @@ void read(const json::Value&, const Section& section, StoreOptions& options, Rep
   out.set("srv", section.text("srv")).set("srv_suffix", section.text("srv_suffix"));
   out.set("username", username).set("password", password);
   write_tls(read_tls(section), out);
+  out.set("verify_hostname", section.flag("verify_hostname", true));
   options.own_settings = std::move(out);
 }
 

@@ -14,7 +14,12 @@ namespace spilo {
 
 inline net::TlsOptions tls_of(const config::Section& section) {
   const auto files = config::read_tls(section);
-  return {files.ca_file, files.cert_file, files.key_file, files.key_password, files.verify};
+  return {files.ca_file,
+          files.cert_file,
+          files.key_file,
+          files.key_password,
+          files.verify,
+          section.flag("verify_hostname", true)};
 }
 
 // Parses the URLs of the servers. `section` is the place of `texts` in the configuration. An error

@@ -16,20 +16,19 @@ using boost::asio::awaitable;
 // How a node reaches a store with HTTP servers. Empty for another store.
 struct HttpStore {
   std::vector<net::Url> servers;
-  config::TlsFiles tls;
+  net::TlsOptions tls;
 };
 
 HttpStore http_store(const StoreDoctor* doctor, const config::StoreOptions& store) {
   if (doctor == nullptr || doctor->ask == nullptr) return {};
   const config::Section section(store.own_settings, "");
-  HttpStore out{{}, config::read_tls(section)};
+  const auto files = config::read_tls(section);
+  HttpStore out{{},
+                {files.ca_file, files.cert_file, files.key_file, files.key_password, files.verify}};
+  out.tls.verify_host = section.flag("verify_hostname", true);
   for (const auto& server : section.texts("hosts"))
     if (const auto url = net::Url::parse(server)) out.servers.push_back(*url);
   return out;
-}
-
-net::HttpClientOptions options_of(const config::TlsFiles& tls) {
-  return {.tls = {tls.ca_file, tls.cert_file, tls.key_file, tls.key_password, tls.verify}};
 }
 
 std::string host_in_address(const std::string& address) {
@@ -40,14 +39,18 @@ class HttpProbe final : public StoreProbe {
  public:
   HttpProbe(const boost::asio::any_io_executor& executor,
             Clock& clock,
-            const config::TlsFiles& tls,
+            const net::TlsOptions& tls,
             net::Url url,
             Duration limit)
       : clock_(clock),
         url_(std::move(url)),
         deadline_(clock.now() + limit),
-        own_(executor, clock, options_of(tls)),
-        anonymous_(executor, clock, options_of({.ca_file = tls.ca_file, .verify = tls.verify})) {}
+        own_(executor, clock, {.tls = tls}),
+        anonymous_(
+            executor,
+            clock,
+            {.tls = {
+                 .ca_file = tls.ca_file, .verify = tls.verify, .verify_host = tls.verify_host}}) {}
 
   awaitable<json::Value> document(net::HttpRequest request) override {
     const auto response = co_await own_.request(url_, std::move(request), deadline_);
@@ -116,13 +119,12 @@ Async<std::vector<std::string>> expiring_store_certificates(Clock& clock,
                                                             Duration limit) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
   const auto http = http_store(doctor, store);
-  const auto options = options_of(http.tls);
 
   std::vector<std::string> out;
   for (const auto& url : http.servers) {
     if (!url.tls()) continue;
     const auto deadline = clock.now() + limit / std::ssize(http.servers);
-    const auto expiry = co_await net::server_certificate_expiry(clock, options.tls, url, deadline);
+    const auto expiry = co_await net::server_certificate_expiry(clock, http.tls, url, deadline);
     const auto state = co_await boost::asio::this_coro::cancellation_state;
     if (state.cancelled() != boost::asio::cancellation_type::none) co_return Error(errc::cancelled);
     if (expiry.has_value() && !expiry->empty()) out.push_back(*expiry);
