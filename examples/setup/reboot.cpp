@@ -162,13 +162,13 @@ void reboot_machine(const RebootOptions& options, bool dry_run) {
   if (record->nodes.empty())
     fail("an earlier spilo-setup has installed this machine. Install its bundle again first");
 
-  const RebootQueue queue(*record, !dry_run);
-  await_health(*record, queue, options);
+  std::optional<const RebootQueue> queue(std::in_place, *record, !dry_run);
+  await_health(*record, *queue, options);
   if (dry_run)
     return fmt::print("The cluster can do without {}. Nothing was changed.\n", record->name);
   Words last_line;
   if (!record->data_dir.empty()) {
-    if (auto terminated = hand_over(*record, queue, options); !terminated.empty())
+    if (auto terminated = hand_over(*record, *queue, options); !terminated.empty())
       last_line.push_back(std::move(terminated));
     if (const auto work = work_on(record->name); !work.empty())
       last_line.push_back(fmt::format("Terminated on the replica {}: {}.", record->name, work));
@@ -180,6 +180,7 @@ void reboot_machine(const RebootOptions& options, bool dry_run) {
   stop.insert(stop.end(), record->units.begin(), record->units.end());
   fmt::print("stop    {}\n", fmt::join(record->units, " "));
   systemctl(stop);
+  queue.reset();  // this can take longer than the delay below
 
   // The delay lets ssh deliver the exit status.
   const auto outcome = appliance::run(
