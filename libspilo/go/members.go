@@ -71,6 +71,10 @@ type RollingRestartOptions struct {
 	OnPhase     func(Phase)
 }
 
+func (o RollingRestartOptions) pairs() []string {
+	return o.Work.pairs("if_pending", switchOption(o.IfPending), "if_older_than", o.IfOlderThan)
+}
+
 // RollingRestart restarts the replicas one by one, switches over, and waits until all members
 // stream. It returns the restarted members. You can repeat the call after any failure.
 func (c *Client) RollingRestart(ctx context.Context, o RollingRestartOptions) ([]string, error) {
@@ -97,9 +101,9 @@ func (c *Client) RollingRestartOf(
 func (c *Client) roll(
 	ctx context.Context, pairs []string, o RollingRestartOptions,
 ) (restarted []string, err error) {
-	pairs = append(pairs, "if_pending", switchOption(o.IfPending), "if_older_than", o.IfOlderThan)
+	pairs = append(pairs, o.pairs()...)
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_rolling_restart(h, k.options(o.Work.pairs(pairs...)...),
+		return C.spilo_client_rolling_restart(h, k.options(pairs...),
 			onPhase, k.phases(o.OnPhase), k.limit(time.Hour), k.linesInto(&restarted), k.error)
 	})
 	return restarted, err

@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"context"
+	"strconv"
 	"time"
 )
 
@@ -71,10 +72,34 @@ func (s State) Member(name string) *Member {
 
 // State reads the leader, the members and the scheduled operations from the store.
 func (c *Client) State(ctx context.Context) (State, error) {
-	var found *C.spilo_state
-	err := c.handle.call(ctx, func(h cClient, k *call) C.int {
-		return C.spilo_client_state(h, k.limit(toRead), &found, k.error)
+	return c.readState(ctx, func(h cClient, k *call, out **C.spilo_state) C.int {
+		return C.spilo_client_state(h, k.limit(toRead), out, k.error)
 	})
+}
+
+// WaitOptions tell what Wait waits for. Set at most one of Leader, Member and Members.
+type WaitOptions struct {
+	Leader  bool   // Wait only until a member runs as the leader.
+	Member  string // Wait only until this member leads, or streams and has caught up.
+	State   string // Wait for this state of Member instead, such as "stopped".
+	Members int    // The healthy cluster must have at least so many members.
+}
+
+// Wait waits until the cluster is healthy, and returns its state. Without a deadline it gives up after
+// five minutes. The reason of ErrTimedOut tells what is missing.
+func (c *Client) Wait(ctx context.Context, o WaitOptions) (State, error) {
+	return c.readState(ctx, func(h cClient, k *call, out **C.spilo_state) C.int {
+		options := k.options("leader", switchOption(o.Leader), "member", o.Member, "state", o.State,
+			"members", strconv.Itoa(o.Members))
+		return C.spilo_client_wait(h, options, k.limit(5*time.Minute), out, k.error)
+	})
+}
+
+func (c *Client) readState(
+	ctx context.Context, function func(cClient, *call, **C.spilo_state) C.int,
+) (State, error) {
+	var found *C.spilo_state
+	err := c.handle.call(ctx, func(h cClient, k *call) C.int { return function(h, k, &found) })
 	if err != nil {
 		return State{}, err
 	}

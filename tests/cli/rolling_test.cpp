@@ -32,8 +32,14 @@ struct RolledCluster {
   std::string roll(int most = 20) {
     constexpr const char* words[] = {"renew", "restart", "switch", "wait", "degraded", "fail"};
     std::string out;
-    for (Progress progress; most-- > 0; out += ", ") {
+    auto foreseen = foresee_steps(now, {});
+    foreseen.emplace_back();
+    const bool as_usual = update_is_installed && !in_pods && after_renewal == Health::ready;
+    std::size_t index = 0;
+    for (Progress progress; most-- > 0; out += ", ", ++index) {
       const auto step = next_step(now, progress);
+      if (as_usual)
+        REQUIRE((step.kind == foreseen.at(index).kind && step.member == foreseen[index].member));
       if (step.kind == Step::Kind::done) return out + "done";
       out += words[static_cast<int>(step.kind)] + (" " + step.member);
       if (step.kind > Step::Kind::switch_over) break;

@@ -42,7 +42,8 @@ func TestCluster(t *testing.T) {
 	ok(t, c.agent.WaitFor(patient(t), spilo.RoleReplica))
 
 	for _, step := range []func(*testing.T, context.Context){
-		c.show, c.configure, c.schedule, c.refuse, c.interruptASwitchover, c.showThePast, c.restart,
+		c.show, c.waitAndPlan, c.configure, c.schedule, c.refuse, c.interruptASwitchover,
+		c.showThePast, c.restart,
 	} {
 		step(t, patient(t))
 	}
@@ -90,6 +91,20 @@ func (c cluster) show(t *testing.T, ctx context.Context) {
 	finding := must(c.Doctor(ctx))[0]
 	equal(t, finding.Level == spilo.FindingProblem && finding.Code != "", true)
 	must(c.Sessions(ctx))
+}
+
+func (c cluster) waitAndPlan(t *testing.T, ctx context.Context) {
+	equal(t, must(c.Wait(ctx, spilo.WaitOptions{Members: 2})).Leader.Name, "n1")
+	must(c.Wait(ctx, spilo.WaitOptions{Member: "n2", State: "streaming"}))
+	lastStep := func(plan spilo.Plan, err error) string {
+		ok(t, err)
+		last := plan.Steps[len(plan.Steps)-1]
+		return last.Action + " " + last.Member
+	}
+	equal(t, lastStep(c.PlanSwitchover(ctx, "n2", spilo.SwitchoverOptions{})), "switchover n2")
+	equal(t, lastStep(c.PlanFailover(ctx, "n2", spilo.FailoverOptions{})), "failover n2")
+	equal(t, lastStep(c.PlanRollingRestart(ctx, spilo.RollingRestartOptions{})), "switchover n2")
+	equal(t, must(c.PlanRestart(ctx, "n1", spilo.RestartOptions{})).Risks[0].Kind, "outage")
 }
 
 func (c cluster) configure(t *testing.T, ctx context.Context) {

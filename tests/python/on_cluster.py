@@ -23,6 +23,7 @@ class ClusterTest(Case):
 
         with self.start_agent() as self.agent:
             self.show_members()
+            self.wait_and_plan()
             self.change_configuration()
             self.schedule_and_flush()
             self.get_refusals()
@@ -85,8 +86,24 @@ class ClusterTest(Case):
         self.assertIn(spilo.FindingLevel.PROBLEM, levels)
         self.assertNotIn(spilo.FindingLevel.UNKNOWN, levels)
 
+    def wait_and_plan(self) -> None:
+        self.assertEqual(len(self.client.wait(members=2, timeout=PATIENCE).members), 2)
+        self.client.wait(member="n2", state="streaming", timeout=PATIENCE)
+        self.assertRaises(spilo.TimedOutError, self.client.wait, members=3, timeout=0.2)
+
+        def steps(plan: spilo.Plan) -> list[tuple[str, str | None]]:
+            return [(one.action, one.member) for one in plan.steps if one.action != "wait"]
+
+        self.assertEqual(steps(self.client.plan_switchover()), [("switchover", None)])
+        self.assertEqual(steps(self.client.plan_failover("n2")), [("failover", "n2")])
+        self.assertEqual(self.client.plan_restart("n1").risks[0].kind, "outage")
+        rolling = steps(self.client.plan_rolling_restart())
+        self.assertEqual(rolling, [("restart", "n2"), ("switchover", "n2")])
+
     def change_configuration(self) -> None:
         before = self.client.config()
+        warnings = self.client.patch_config({"postgresql": {"parameters": {"work_mem": "lots"}}})
+        self.assertIn("work_mem", "".join(warnings))
         self.client.patch_config({"postgresql": {"parameters": {"work_mem": "8MB"}}})
         self.assertEqual(self.client.config()["postgresql"]["parameters"]["work_mem"], "8MB")
         self.client.replace_config(before)

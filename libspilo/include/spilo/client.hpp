@@ -18,6 +18,7 @@
 
 #include "spilo/expected.hpp"
 #include "spilo/guard/place.hpp"
+#include "spilo/plan.hpp"
 
 namespace spilo {
 
@@ -48,6 +49,22 @@ struct HandoverPhase {
   std::string name;      ///< Such as "handing over". A later release can have other phases.
   std::string sentence;  ///< What the member does, and why.
   std::chrono::milliseconds after{};  ///< The time since the first phase, by the members' clocks.
+};
+
+/// What Client::wait() waits for. By default that is a healthy cluster: it has a leader and is not
+/// paused, each replica streams and has caught up, and a synchronous mode has its standby. Set at
+/// most one of `leader`, `member` and `members`.
+struct WaitOptions {
+  /// Wait only until a member runs as the leader.
+  bool leader = false;
+  /// Wait only until this member leads, or streams and has caught up.
+  std::string member = {};
+  /// Wait for this state of `member` instead, such as "running", "streaming" or "stopped".
+  std::string state = {};
+  /// The healthy cluster must have at least so many members. A new cluster does not know them all.
+  int members = 0;
+  /// After this time the call gives Code::timed_out.
+  TimeLimit limit = std::chrono::minutes(5);
 };
 
 /// Options of Client::switchover() and Client::failover().
@@ -431,6 +448,9 @@ class Client {
 
   /// Reads the cluster from the store.
   Expected<State> state(TimeLimit limit = to_read) const;
+  /// Waits until the members confirm a condition, and returns the state at that moment. It also
+  /// waits for the store, and for a new cluster. The reason of Code::timed_out tells what is missing.
+  Expected<State> wait(const WaitOptions& options = {}) const;
   /// The members of state().
   Expected<std::vector<Member>> members(TimeLimit limit = to_read) const;
   /// The member that holds the lock, with its address. Code::not_found: no member leads.
@@ -464,6 +484,16 @@ class Client {
 
   /// Asks the members what would be lost if `candidate` became the leader now.
   Expected<Risks> risks(const std::string& candidate, TimeLimit limit = to_read) const;
+  /// @{
+  /// The dry run of the call without `plan_`. It changes nothing, and fails if it knows that this call
+  /// would be refused. A loss of commits is a risk, also without HandoverOptions::accept_loss.
+  Expected<Plan> plan_switchover(const std::string& candidate = {},
+                                 const HandoverOptions& options = {}) const;
+  Expected<Plan> plan_failover(const std::string& candidate,
+                               const HandoverOptions& options = {}) const;
+  Expected<Plan> plan_restart(const std::string& member, const RestartOptions& options = {}) const;
+  Expected<Plan> plan_rolling_restart(const RollingRestartOptions& options = {}) const;
+  /// @}
   /// Moves the lock from a healthy leader to `candidate`, or to the best member if `candidate` is
   /// empty. Returns the name of the new leader when it accepts writes.
   Expected<std::string> switchover(const std::string& candidate = {},
@@ -508,8 +538,9 @@ class Client {
 
   /// The configuration of the cluster as a JSON object.
   Expected<std::string> config(TimeLimit limit = to_read) const;
-  /// Merges a JSON object into the configuration; `null` removes a key. Returns warnings, for
-  /// example about a value that the nodes adjust. Code::invalid_argument names each wrong setting.
+  /// Merges a JSON object into the configuration; `null` removes a key. Parallel patches do not
+  /// disturb each other. Returns warnings, for example about a value that the nodes adjust or that
+  /// PostgreSQL refuses. Code::invalid_argument names each wrong setting.
   Expected<std::vector<std::string>> patch_config(const std::string& patch,
                                                   TimeLimit limit = to_change) const;
   /// Replaces the whole configuration with a JSON object. Otherwise like patch_config().

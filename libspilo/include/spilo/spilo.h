@@ -460,6 +460,22 @@ int spilo_client_promote_cluster(spilo_client* client,
                                  void* context,
                                  int64_t limit_ms,
                                  char** error);
+/// Waits for a healthy cluster. `options` is null, or has names and values in turn and then null. The
+/// names follow spilo::WaitOptions: `leader` ("0" or "1"), `member`, `state` and `members`. Since 0.6.0.
+int spilo_client_wait(spilo_client* client,
+                      const char* const* options,
+                      int64_t limit_ms,
+                      spilo_state** state,
+                      char** error);
+/// The dry run of an `operation`: "switchover", "failover", "restart" or "rolling_restart". `options`
+/// is as for the operation itself, and also takes its `leader`, `candidate` or `member`. `*json` is an
+/// object like spilo::Plan. Since 0.6.0.
+int spilo_client_plan(spilo_client* client,
+                      const char* operation,
+                      const char* const* options,
+                      int64_t limit_ms,
+                      char** json,
+                      char** error);
 /// Deletes all keys of the cluster from the store. `leader` can be null, unless a member leads.
 int spilo_client_remove(spilo_client* client, const char* leader, int64_t limit_ms, char** error);
 /// @}

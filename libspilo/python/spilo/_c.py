@@ -58,6 +58,8 @@ client_with_reason = _method("spilo_client_with_reason", _CLIENT, c_char_p)
 
 client_clusters = _blocking("spilo_client_clusters", _NAMES)
 client_state = _blocking("spilo_client_state", _STATE)
+client_wait = _blocking("spilo_client_wait", _STATE, _OPTIONS)
+client_plan = _blocking("spilo_client_plan", TEXT, c_char_p, _OPTIONS)
 client_history = _blocking("spilo_client_history", _HISTORY)
 client_why = _blocking("spilo_client_why", _EXPLANATION)
 client_versions = _blocking("spilo_client_versions", _VERSIONS)

@@ -21,6 +21,9 @@ from ._values import (
     FindingLevel,
     MemberVersion,
     Path,
+    Plan,
+    PlanRisk,
+    PlanStep,
     Risks,
     Session,
     Sessions,
@@ -103,6 +106,26 @@ class Client(Caller):
         """Reads the leader, the members and the scheduled operations from the store."""
         return self._read(c.client_state, timeout=timeout)
 
+    def wait(
+        self,
+        *,
+        leader: bool = False,
+        member: str | None = None,
+        state: str | None = None,
+        members: int | None = None,
+        timeout: float | None = 300,
+    ) -> State:
+        """Waits until the cluster is healthy and has at least `members` members. Returns its state.
+
+        With `leader`, the call waits only for a running leader. With `member`, it waits until that
+        member leads or has caught up, or has the `state`, such as "stopped". The reason of a
+        TimedOutError tells what is missing.
+        """
+        if member == "":
+            raise InvalidArgumentError("the name of the member is empty")
+        wishes = [("leader", leader), ("member", member), ("state", state), ("members", members)]
+        return self._read(c.client_wait, options(wishes), timeout=timeout)
+
     def watch(self) -> Watch:
         """Yields the present state, and then each change. A change of only `lag` does not count."""
         return Watch([self])
@@ -164,6 +187,66 @@ class Client(Caller):
             return Risks(commits=take_text(commits) or None, slots=slots)
 
         return self._call(ask, changes=False)
+
+    def plan_switchover(
+        self,
+        candidate: str | None = None,
+        *,
+        leader: str | None = None,
+        no_terminate: bool = False,
+        site: str | None = None,
+        timeout: float | None = 30,
+    ) -> Plan:
+        """The dry run of switchover(). Each dry run fails if it knows of a refusal."""
+        names = [("candidate", candidate), ("leader", leader), ("site", site)]
+        return self._plan("switchover", options([*names, ("no_terminate", no_terminate)]), timeout)
+
+    def plan_failover(
+        self, candidate: str, *, leader: str | None = None, timeout: float | None = 30
+    ) -> Plan:
+        """The dry run of failover(). A loss of commits is one of its risks."""
+        wishes = options([("candidate", candidate), ("leader", leader)])
+        return self._plan("failover", wishes, timeout)
+
+    def plan_restart(
+        self,
+        member: str,
+        *,
+        if_pending: bool = False,
+        if_older_than: str | None = None,
+        no_terminate: bool = False,
+        terminate: bool = False,
+        timeout: float | None = 30,
+    ) -> Plan:
+        """The dry run of restart()."""
+        more = [("member", member), *_work(no_terminate, terminate, None)]
+        wishes = _restart_options(if_pending, if_older_than, None, more)
+        return self._plan("restart", wishes, timeout)
+
+    def plan_rolling_restart(
+        self,
+        members: Iterable[str] | None = None,
+        *,
+        if_pending: bool = False,
+        if_older_than: str | None = None,
+        no_terminate: bool = False,
+        terminate: bool = False,
+        timeout: float | None = 30,
+    ) -> Plan:
+        """The dry run of rolling_restart()."""
+        chosen = _chosen(members)
+        if members is not None and not chosen:
+            return Plan(steps=(), risks=())
+        more = [*chosen, *_work(no_terminate, terminate, None)]
+        wishes = _restart_options(if_pending, if_older_than, None, more)
+        return self._plan("rolling_restart", wishes, timeout)
+
+    def _plan(self, operation: str, wishes: "Array[c_char_p]", timeout: float | None) -> Plan:
+        plan = json.loads(self._read(c.client_plan, operation, wishes, timeout=timeout))
+        return Plan(
+            steps=tuple(PlanStep(**_known_fields(PlanStep, row)) for row in plan["steps"]),
+            risks=tuple(PlanRisk(**_known_fields(PlanRisk, row)) for row in plan["risks"]),
+        )
 
     def switchover(
         self,
@@ -286,11 +369,7 @@ class Client(Caller):
         Returns the restarted members. `members` limits the restart; an empty list restarts none.
         You can repeat the call after any failure. It treats running work as restart() does.
         """
-        if isinstance(members, str):
-            raise InvalidArgumentError(f"`members` takes a list of names, such as [{members!r}]")
-        chosen = [("member", name) for name in members or ()]
-        if not all(isinstance(name, str) for _, name in chosen):
-            raise TypeError("each of `members` must be the name of a member, as a str")
+        chosen = _chosen(members)
         if members is not None and not chosen:  # in C, an empty list means all members
             return ()
 
@@ -445,6 +524,15 @@ def _known_fields(kind: type, row: dict[str, Any]) -> dict[str, Any]:
     # A newer library can have further fields.
     known = kind.__annotations__
     return {name: None if value == "" else value for name, value in row.items() if name in known}
+
+
+def _chosen(members: Iterable[str] | None) -> list[Option]:
+    if isinstance(members, str):
+        raise InvalidArgumentError(f"`members` takes a list of names, such as [{members!r}]")
+    chosen: list[Option] = [("member", name) for name in members or ()]
+    if not all(isinstance(name, str) for _, name in chosen):
+        raise TypeError("each of `members` must be the name of a member, as a str")
+    return chosen
 
 
 def _flag(flag: int, wanted: bool) -> int:

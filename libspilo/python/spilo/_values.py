@@ -239,6 +239,31 @@ class Risks:
 
 
 @dataclass(frozen=True, kw_only=True)
+class PlanStep:
+    """One step of an operation."""
+
+    action: str  # "wait", "restart", "skip", "switchover" or "failover".
+    member: str | None  # Of a switchover, the candidate. None: the members choose it.
+    sentence: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class PlanRisk:
+    """Something that an operation may cost."""
+
+    kind: str  # Such as "commits", "slot" or "outage".
+    sentence: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Plan:
+    """What an operation would do now. A later library can add actions and kinds."""
+
+    steps: tuple[PlanStep, ...]
+    risks: tuple[PlanRisk, ...]
+
+
+@dataclass(frozen=True, kw_only=True)
 class Finding:
     """A result of Client.doctor()."""
 

@@ -90,6 +90,21 @@ bool set_client_option(ClientOptions& options, const std::string& name, const st
   return false;
 }
 
+bool set_wait_option(WaitOptions& options, const std::string& name, const std::string& value) {
+  if (name == "leader") {
+    options.leader = option_is_on(name, value);
+  } else if (name == "member" || name == "state") {
+    (name == "member" ? options.member : options.state) = value;
+  } else if (name == "members") {
+    const auto number = exact_number<int>(value);
+    if (!number) refuse("`members` must be a whole number");
+    options.members = *number;
+  } else {
+    return false;
+  }
+  return true;
+}
+
 HandoverOptions handover_options(const char* leader,
                                  spilo_on_phase on_phase,
                                  void* context,
@@ -167,6 +182,20 @@ int spilo_client_state(spilo_client* client, int64_t limit_ms, spilo_state** sta
     out = new OwnedState(value_of(given(client, "client")->state(TimeLimit(limit_ms))));
   };
   return guarded(error, read, state);
+}
+
+int spilo_client_wait(spilo_client* client,
+                      const char* const* options,
+                      int64_t limit_ms,
+                      spilo_state** state,
+                      char** error) {
+  const auto await = [&] {
+    auto& out = *given(state, "state");
+    WaitOptions wanted{.limit = TimeLimit(limit_ms)};
+    read_options(options, std::bind_front(set_wait_option, std::ref(wanted)));
+    out = new OwnedState(value_of(given(client, "client")->wait(wanted)));
+  };
+  return guarded(error, await, state);
 }
 
 void spilo_state_free(spilo_state* state) {
@@ -278,16 +307,8 @@ int spilo_client_switchover_with(spilo_client* client,
                                  char** new_leader,
                                  char** error) {
   const auto hand_over = [&] {
-    auto wanted = handover_options(leader, on_phase, context, limit_ms);
-    read_options(options, [&](const std::string& name, const std::string& value) {
-      if (name == "no_terminate")
-        wanted.no_terminate = option_is_on(name, value);
-      else if (name == "site")
-        wanted.site = value;
-      else
-        return false;
-      return true;
-    });
+    const auto wanted =
+        with_options(handover_options(leader, on_phase, context, limit_ms), options);
     give_text(new_leader,
               value_of(given(client, "client")->switchover(or_empty(candidate), wanted)));
   };

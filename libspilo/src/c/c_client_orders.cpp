@@ -11,19 +11,7 @@ Client::Time date_of_ms(int64_t at_ms) {
 }
 
 RestartOptions restart_options(const char* const* options, int64_t limit_ms) {
-  RestartOptions out{.limit = TimeLimit(limit_ms)};
-  read_options(options, [&](const std::string& name, const std::string& value) {
-    if (name == "if_pending")
-      out.if_pending = option_is_on(name, value);
-    else if (name == "if_older_than")
-      out.if_older_than = value;
-    else if (name == "start_timeout")
-      out.start_timeout = option_in_seconds(name, value);
-    else
-      return read_work_option(out.work, name, value);
-    return true;
-  });
-  return out;
+  return with_options(RestartOptions{.limit = TimeLimit(limit_ms)}, options);
 }
 
 StandbySource standby_source(const char* const* options) {

@@ -13,19 +13,8 @@ int spilo_client_rolling_restart(spilo_client* client,
                                  char** restarted,
                                  char** error) {
   const auto roll = [&] {
-    RollingRestartOptions read{.on_phase = phase_callback(on_phase, context),
-                               .limit = TimeLimit(limit_ms)};
-    read_options(options, [&](const std::string& name, const std::string& value) {
-      if (name == "member")
-        read.members.push_back(value);
-      else if (name == "if_pending")
-        read.if_pending = option_is_on(name, value);
-      else if (name == "if_older_than")
-        read.if_older_than = value;
-      else
-        return read_work_option(read.work, name, value);
-      return true;
-    });
+    auto read = with_options(RollingRestartOptions{.limit = TimeLimit(limit_ms)}, options);
+    read.on_phase = phase_callback(on_phase, context);
     give_text(restarted,
               as_lines(value_of(given(client, "client")->rolling_restart(read)).restarted));
   };

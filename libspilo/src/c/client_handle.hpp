@@ -87,6 +87,51 @@ inline bool read_work_option(WorkOptions& work, const std::string& name, const s
   return true;
 }
 
+// These return false for the name of another option.
+inline bool read_option(HandoverOptions& out, const std::string& name, const std::string& value) {
+  if (name == "no_terminate")
+    out.no_terminate = option_is_on(name, value);
+  else if (name == "site")
+    out.site = value;
+  else
+    return false;
+  return true;
+}
+
+inline bool read_option(RestartOptions& out, const std::string& name, const std::string& value) {
+  if (name == "if_pending")
+    out.if_pending = option_is_on(name, value);
+  else if (name == "if_older_than")
+    out.if_older_than = value;
+  else if (name == "start_timeout")
+    out.start_timeout = option_in_seconds(name, value);
+  else
+    return read_work_option(out.work, name, value);
+  return true;
+}
+
+inline bool read_option(RollingRestartOptions& out,
+                        const std::string& name,
+                        const std::string& value) {
+  if (name == "member")
+    out.members.push_back(value);
+  else if (name == "if_pending")
+    out.if_pending = option_is_on(name, value);
+  else if (name == "if_older_than")
+    out.if_older_than = value;
+  else
+    return read_work_option(out.work, name, value);
+  return true;
+}
+
+template <class Options>
+Options with_options(Options out, const char* const* options) {
+  read_options(options, [&](const std::string& name, const std::string& value) {
+    return read_option(out, name, value);
+  });
+  return out;
+}
+
 inline bool accepts_loss(unsigned flags) {
   if ((flags & ~unsigned{SPILO_ACCEPT_LOSS}) != 0)
     refuse("this release knows only the flag SPILO_ACCEPT_LOSS");

@@ -6,10 +6,12 @@
 #include "control/administer/maintenance.hpp"
 #include "control/administer/major_upgrade.hpp"
 #include "control/administer/patch_config.hpp"
+#include "control/administer/refused_settings.hpp"
 #include "control/handover/fit_candidate.hpp"
 #include "control/handover/handover_checks.hpp"
 #include "control/handover/lost_commits.hpp"
 #include "control/handover/withdraw.hpp"
+#include "control/plan/planner.hpp"
 #include "model/codec.hpp"
 #include "model/zones.hpp"
 
@@ -82,6 +84,16 @@ Expected<std::string> change_leader(ClientCall& call,
                  Reason::store_unavailable};
 }
 
+Expected<Plan> plan_handover(ClientCall& call,
+                             bool switchover,
+                             const std::string& candidate,
+                             const HandoverOptions& options) {
+  control::Planner planner(call.cluster, call.picture.view, control::patience_of(false, true, {}));
+  planner.hand_over(request_of(call, switchover, candidate, options));
+  call.require_time();
+  return std::move(planner.plan);
+}
+
 Expected<void> change_pause(ClientCall& call, bool wanted) {
   if (control::is_paused(call.cluster, call.picture) != wanted)
     if (const auto refusal = control::write_pause(call.cluster, call.picture, wanted))
@@ -97,12 +109,14 @@ Expected<void> change_pause(ClientCall& call, bool wanted) {
 
 std::vector<std::string> warnings_for(ClientCall& call,
                                       const json::Value& before,
-                                      const json::Value& after) {
+                                      const json::Value& after,
+                                      control::RefusedSettings& refused) {
   auto out = control::warnings_of_change(before, after);
   if (const auto config = parse_dynamic_config(after))
     out.push_back(vacant_zones(*config, call.picture.view));
   for (auto& one : control::overridden_changes(call.cluster, call.picture.view, before, after))
     out.push_back(std::move(one));
+  out.append_range(refused.warnings());
   std::erase(out, std::string());
   return out;
 }
@@ -114,8 +128,9 @@ Expected<std::vector<std::string>> change_config(ClientCall& call, const json::V
   json::merge_patch(after, patch);
   control::require_room(call.cluster, after);
   control::require_valid(before, after);
+  control::RefusedSettings refused(call.cluster, call.picture.view, before, after);
   const auto refusal = control::patch_config(call.cluster, call.picture, patch);
-  if (!refusal) return warnings_for(call, before, after);
+  if (!refusal) return warnings_for(call, before, after, refused);
   return front::failure_of(
       control::refusal_of(control::exit_of_refusal(call, *refusal),
                           "a member has not accepted the change: " + control::brief(*refusal),
@@ -162,6 +177,20 @@ Expected<std::string> Client::failover(const std::string& candidate,
                                        const HandoverOptions& options) const {
   return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
     return change_leader(call, false, candidate, options);
+  });
+}
+
+Expected<Plan> Client::plan_switchover(const std::string& candidate,
+                                       const HandoverOptions& options) const {
+  return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
+    return plan_handover(call, true, candidate, options);
+  });
+}
+
+Expected<Plan> Client::plan_failover(const std::string& candidate,
+                                     const HandoverOptions& options) const {
+  return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
+    return plan_handover(call, false, candidate, options);
   });
 }
 
@@ -218,9 +247,11 @@ Expected<std::vector<std::string>> Client::replace_config(const std::string& con
     const auto nothing = json::Value::object();
     control::require_room(call.cluster, *after);
     control::require_valid(nothing, *after);
+    const auto& old = call.picture.view.config;
+    const auto& before = old ? old->document : nothing;
+    control::RefusedSettings refused(call.cluster, call.picture.view, before, *after);
     control::replace_config(call.cluster, call.picture, *after);
-    const auto& before = call.picture.view.config;
-    return Expected(warnings_for(call, before ? before->document : nothing, *after));
+    return Expected(warnings_for(call, before, *after, refused));
   });
 }
 

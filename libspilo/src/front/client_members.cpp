@@ -4,6 +4,7 @@
 #include "control/members/reload.hpp"
 #include "control/members/remove_member.hpp"
 #include "control/members/restart.hpp"
+#include "control/plan/planner.hpp"
 
 namespace spilo {
 
@@ -12,15 +13,20 @@ using front::ClientCall;
 
 namespace {
 
-Expected<void> order_restart(ClientCall& call,
-                             const std::string& member,
-                             const RestartOptions& options,
-                             std::optional<WallTime> at) {
+control::RestartPlan restart_order(const RestartOptions& options) {
   control::RestartPlan plan;
   if (options.if_pending) plan.body.set("restart_pending", true);
   if (!options.if_older_than.empty()) plan.body.set("postgres_version", options.if_older_than);
   if (options.start_timeout.count() != 0)
     plan.body.set("timeout", std::int64_t{options.start_timeout.count()});
+  return plan;
+}
+
+Expected<void> order_restart(ClientCall& call,
+                             const std::string& member,
+                             const RestartOptions& options,
+                             std::optional<WallTime> at) {
+  auto plan = restart_order(options);
   if (at) control::schedule_restart(plan, call.picture.view, *at);
 
   const auto& view = call.picture.view;
@@ -62,6 +68,16 @@ Expected<void> Client::restart(const std::string& member, TimeLimit limit) const
 Expected<void> Client::restart(const std::string& member, const RestartOptions& options) const {
   return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
     return order_restart(call, member, options, std::nullopt);
+  });
+}
+
+Expected<Plan> Client::plan_restart(const std::string& member,
+                                    const RestartOptions& options) const {
+  return call_cluster(*impl_, options.limit, [&](ClientCall& call) {
+    control::Planner planner(call.cluster, call.picture.view, front::patience_of(options.work));
+    planner.restart(require_member(call, member), restart_order(options));
+    call.require_time();
+    return Expected(std::move(planner.plan));
   });
 }
 

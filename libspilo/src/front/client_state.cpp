@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "client_impl.hpp"
+#include "control/base/as_failure.hpp"
 #include "model/cluster_document.hpp"
 #include "model/codec.hpp"
 #include "model/fitness.hpp"
@@ -44,24 +45,14 @@ Client::Member client_member(const json::Value& row) {
           .unfit = lacks_in(row.find("unfit"))};
 }
 
-Code code_of_exit(control::Exit exit, Reason reason) {
-  if (exit == control::Exit::unknown) return Code::ambiguous;
-  if (exit == control::Exit::failed) return Code::command_failed;
-  if (exit == control::Exit::usage) return Code::invalid_argument;
-  return code_of(reason);
-}
-
 }  // namespace
 
 Failure failure_of(const control::Report& report) {
-  Failure out{code_of_exit(report.code, report.reason), report.text};
-  if (!is_general(report.reason)) out.reason = report.reason;
-  return out;
+  return control::as_failure(report);
 }
 
 Failure failure_of(const control::Stop& stop) {
-  return failure_of(
-      control::Report{stop.code(), stop.message() + stop.advice(), {}, stop.reason()});
+  return control::as_failure(stop);
 }
 
 Expected<void> outcome_of(const control::Report& report) {

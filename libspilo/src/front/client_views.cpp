@@ -10,6 +10,7 @@
 #include "control/inspect/overview.hpp"
 #include "control/inspect/versions.hpp"
 #include "control/inspect/why.hpp"
+#include "control/wait/wait.hpp"
 
 namespace spilo {
 
@@ -90,6 +91,18 @@ Expected<std::vector<std::string>> Client::clusters(TimeLimit limit) const {
 Expected<Client::State> Client::state(TimeLimit limit) const {
   return call_cluster(
       *impl_, limit, [](ClientCall& call) { return Expected(std::move(call.state)); });
+}
+
+Expected<Client::State> Client::wait(const WaitOptions& options) const {
+  const auto await = [&](front::ClientCaller& caller) -> Expected<State> {
+    const auto& name = caller.cluster_name();
+    const control::WaitCondition condition{
+        options.leader, options.member, options.state, options.members};
+    const auto view = control::wait_for(caller, caller.settings, name, condition, caller.deadline);
+    if (!view) return view.error();
+    return front::state_of(*view, Scope(name), "the store");
+  };
+  return front::run_call<front::ClientCaller>(*impl_, options.limit, await);
 }
 
 Expected<std::vector<Client::Member>> Client::members(TimeLimit limit) const {

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "control/administer/config_race.hpp"
 #include "control/base/member_word.hpp"
 #include "model/keys.hpp"
 #include "model/settings_by_path.hpp"
@@ -62,21 +63,29 @@ bool is_in_place(Cluster& cluster, const json::Value& patch) {
   return !json::merge_patch(document, patch);
 }
 
-// Merges `patch` into the configuration directly in the store. Throws Stop if the configuration has
-// changed since `picture` was read.
-void write_ourselves(Cluster& cluster,
-                     const Picture& picture,
-                     const json::Value& patch,
-                     bool in_doubt) {
+// Merges `patch` into the configuration directly in the store.
+void write_ourselves(Cluster& cluster, Picture picture, const json::Value& patch, bool in_doubt) {
   auto& caller = cluster.caller();
   caller.note("No node can be asked: writing to " + cluster.where() + " instead");
-  json::Value document = require_config(cluster, picture);
-  json::merge_patch(document, patch);
-  const auto written = caller.wait(cluster.store().write(keys::config,
-                                                         json::dump(document),
-                                                         picture.view.config_version,
-                                                         std::nullopt,
-                                                         caller.in(10s)));
+  const auto merge = [&] {
+    const auto& before = require_config(cluster, picture);
+    json::Value document = before;
+    json::merge_patch(document, patch);
+    require_valid(before, document);
+    return caller.wait(cluster.store().write(keys::config,
+                                             json::dump(document),
+                                             picture.view.config_version,
+                                             std::nullopt,
+                                             caller.in(10s)));
+  };
+  auto written = merge();
+  // After a doubt, our own change may have caused the conflict.
+  for (int attempt = 1; written.has_error() && written.error().is(errc::conflict) && !in_doubt &&
+                        pause_after_conflict(caller, attempt);
+       ++attempt) {
+    picture = cluster.load();
+    written = merge();
+  }
   in_doubt = in_doubt || (written.has_error() && !is_certain(written.error()));
   if (written.has_error() && !(in_doubt && is_in_place(cluster, patch)))
     throw Stop(in_doubt ? Exit::unknown : Exit::error,
@@ -176,6 +185,11 @@ std::optional<Answer> patch_config(Cluster& cluster,
                                    const json::Value& patch) {
   bool in_doubt = false;
   auto answer = ask_members(cluster, picture.view, patch, in_doubt);
+  // Patroni and libspilo before 0.6 give up at the first conflict.
+  for (int attempt = 1; answer && answer->status == 409 && !in_doubt &&
+                        pause_after_conflict(cluster.caller(), attempt);
+       ++attempt)
+    answer = ask_members(cluster, picture.view, patch, in_doubt);
   if (!answer) write_ourselves(cluster, picture, patch, in_doubt);
   if (!answer || answer->ok() || (in_doubt && is_in_place(cluster, patch))) return std::nullopt;
   if (in_doubt && (answer->status == 409 || answer->status >= 500))

@@ -21,8 +21,8 @@ std::vector<std::string> warnings_of_change(const json::Value& before, const jso
 void replace_config(Cluster& cluster, const Picture& picture, const json::Value& after);
 
 // Merges `patch` into the cluster's configuration. To do so, it asks one member after the other,
-// the leader first. If no member answers, it writes to the store directly, and throws Stop if the
-// configuration has changed since `picture` was read. Returns the answer of a member that refused
+// the leader first. If no member answers, it writes to the store directly, and throws Stop if that
+// fails. It merges again if another client writes first. Returns the answer of a member that refused
 // the change, or nullopt on success.
 std::optional<Answer> patch_config(Cluster& cluster,
                                    const Picture& picture,

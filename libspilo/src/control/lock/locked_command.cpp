@@ -110,12 +110,14 @@ class LockRun {
     const auto holder = last_holder();
     if (holder.empty())
       throw Stop(lock_exit::not_acquired,
+                 Reason::store_unavailable,
                  fmt::format("The store has not granted the lock {} in time. Check that the store "
                              "is available, and that these credentials may write.",
                              command_.lock));
     if (command_.quiet) return lock_exit::not_acquired;
     throw Stop(
         lock_exit::not_acquired,
+        Reason::lock_held,
         fmt::format(
             "{} holds the lock {}. The command was not started.", holder.str(), command_.lock));
   }

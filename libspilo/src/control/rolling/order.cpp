@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 #include <tuple>
+#include <utility>
 
 namespace spilo::control::rolling {
 namespace {
@@ -155,6 +156,36 @@ Step next_step(const Observation& now, const Progress& progress) {
   const auto leader = std::ranges::find(now.servers, now.leader, &Server::name);
   if (leader == now.servers.end()) return {Step::Kind::degraded, {}, "no member leads"};
   return Order(now, progress, *leader).next();
+}
+
+std::vector<Step> foresee_steps(Observation now, Progress progress) {
+  using enum Step::Kind;
+  const auto named = [&now](const std::string& name) -> Server& {
+    return *std::ranges::find(now.servers, name, &Server::name);
+  };
+  std::vector<Step> out;
+  for (auto step = next_step(now, progress); step.kind != done; step = next_step(now, progress)) {
+    out.push_back(step);
+    if (step.kind == degraded || step.kind == fail) break;
+    if (step.kind == wait) {
+      auto& awaited = named(step.member);
+      // A healthy member is awaited for its replay, or as the next synchronous standby.
+      if (awaited.health == Health::ready && awaited.has_replayed) awaited.synchronous = true;
+      awaited.health = Health::ready;
+      awaited.has_replayed = true;
+      continue;
+    }
+
+    progress.note(step, now);
+    auto& stopped =
+        named(step.kind == switch_over ? std::exchange(now.leader, step.member) : step.member);
+    const bool is_primary = stopped.name == now.leader && !now.standby_cluster;
+    if (is_primary || !named(now.leader).lowers) stopped.lowers = false;
+    stopped.outdated = stopped.changes_other = false;
+    stopped.pending = stopped.lowers;
+    stopped.health = Health::ready;
+  }
+  return out;
 }
 
 }  // namespace spilo::control::rolling

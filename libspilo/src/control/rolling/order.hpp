@@ -71,5 +71,7 @@ struct Progress {
 };
 
 Step next_step(const Observation& now, const Progress& progress);
+// All steps from now on, if each one has its effect. The last one can be `degraded` or `fail`.
+std::vector<Step> foresee_steps(Observation now, Progress progress);
 
 }  // namespace spilo::control::rolling

@@ -4,15 +4,16 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <cstdio>
+#include <ranges>
 #include <utility>
 
-#include "control/base/member_word.hpp"
 #include "control/handover/handover.hpp"
 #include "control/handover/lost_rows.hpp"
 #include "control/handover/lost_slots.hpp"
 #include "control/members/restart.hpp"
-#include "control/rolling/observation.hpp"
+#include "control/members/version_number.hpp"
+#include "control/plan/planner.hpp"
+#include "control/rolling/statuses.hpp"
 #include "model/codec.hpp"
 #include "model/upgrade.hpp"
 
@@ -20,18 +21,6 @@ namespace spilo::control {
 namespace {
 
 using namespace std::chrono_literals;
-
-// "15.4" becomes 150004, as in server_version_num. An empty text becomes 0.
-int minor_version_number(const std::string& text) {
-  if (text.empty()) return 0;
-  int major = 0;
-  int minor = 0;
-  char rest = 0;
-  if (std::sscanf(text.c_str(), "%3d.%3d%c", &major, &minor, &rest) != 2 || major < 1 || minor < 0)
-    throw Stop(Exit::usage,
-               fmt::format("'{}' is not a version of PostgreSQL, such as 17.6.", text));
-  return major * 10000 + minor;
-}
 
 class RollingRestart {
   using Step = rolling::Step;
@@ -71,6 +60,32 @@ class RollingRestart {
       if (step.member == now_.leader && now_.synchronous_mode)
         caller_.run_until([] { return false; }, caller_.in(3s));
     }
+  }
+
+  Plan plan() {
+    observe();
+    auto steps = rolling::foresee_steps(now_, progress_);
+    if (const auto handover = std::ranges::find(steps, Kind::switch_over, &Step::kind);
+        handover != steps.end() &&
+        !slots_lost_by_handover(cluster_, picture_.view, {handover->member}).empty())
+      steps = rolling::foresee_steps(now_, {.may_switch_over = false});
+
+    Planner planner(cluster_, picture_.view, request_.patience);
+    for (const auto& step : steps) {
+      if (step.kind == Kind::degraded || step.kind == Kind::fail) {
+        const auto report = refusal(step);
+        throw Stop(report.code, report.reason, "The rolling restart would stop: " + report.text);
+      }
+      const auto* member = picture_.view.member(NodeName(step.member));
+      if (step.kind == Kind::switch_over)
+        planner.add_handover({.leader = now_.leader, .candidate = step.member}, step.reason);
+      else if (step.kind != Kind::wait && member != nullptr)
+        planner.add_restart(*member, step.reason);
+      else
+        planner.plan.steps.push_back(
+            {step.kind == Kind::wait ? "wait" : "restart", step.member, step.reason});
+    }
+    return std::move(planner.plan);
   }
 
  private:
@@ -116,7 +131,8 @@ class RollingRestart {
     }
     picture_ = std::move(*picture);
 
-    const auto statuses = ask_members();
+    const auto seen = std::ranges::to<std::vector>(std::views::keys(first_start_));
+    const auto statuses = rolling::ask_statuses(cluster_, picture_.view, request_.members, seen);
     if (const auto leader = statuses.find(holder(picture_.view));
         mark_ == Lsn{} && leader != statuses.end())
       mark_ = rolling::applied_position(leader->second);
@@ -129,36 +145,6 @@ class RollingRestart {
       else
         server.pending = server.lowers = server.changes_other = false;
     }
-  }
-
-  // Has an entry for each member that must be healthy, even if it has no key any more.
-  rolling::Statuses ask_members() {
-    const auto& view = picture_.view;
-    auto asked = view.members;
-    std::erase_if(asked, [&](const Member& one) {
-      return !is_chosen(one.name.str()) && !is_leader(one, view);
-    });
-    const auto answers = ask_all(cluster_, asked, "/patroni", 3s);
-
-    rolling::Statuses out;
-    for (std::size_t i = 0; i < asked.size(); ++i) {
-      const auto status = status_in(answers[i]);
-      const bool is_own = codec::other_node(status, asked[i].name, Scope(cluster_.name())).empty();
-      out[asked[i].name.str()] = is_own ? status : json::Value();
-    }
-
-    for (const auto& name : request_.members) out.try_emplace(name);
-    if (!request_.members.empty()) return out;
-    for (const auto& seen : first_start_) out.try_emplace(seen.first);
-    for (const auto& member : view.left) out.try_emplace(member.name.str());
-    // Once its key has expired, only its slot tells of a lost member.
-    for (const auto& slot : view.status.retain_slots)
-      if (std::ranges::none_of(
-              out, [&](const auto& one) { return codec::slot_name(NodeName(one.first)) == slot; }))
-        out.try_emplace(slot);
-    if (const auto record = upgrade::parse_record(view.upgrade); kept_member(record, view))
-      out.erase(record.kept.str());
-    return out;
   }
 
   bool is_chosen(const std::string& name) const {
@@ -298,17 +284,25 @@ class RollingRestart {
   bool has_begun_ = false;
 };
 
-}  // namespace
-
-RollingReport restart_rolling(Cluster& cluster, const RollingRequest& request) {
+void check_request(const RollingRequest& request) {
   const bool renews = request.renewal.renew != nullptr;
   if (renews != (request.renewal.is_outdated != nullptr))
     throw Stop(Exit::usage, "Set both is_outdated and renew, or neither.");
   if (request.only_pending + !request.older_than.empty() + renews > 1)
     throw Stop(Exit::usage,
                "A rolling restart takes only one condition. It always finishes pending restarts.");
+}
 
+}  // namespace
+
+RollingReport restart_rolling(Cluster& cluster, const RollingRequest& request) {
+  check_request(request);
   return RollingRestart(cluster, request).run();
+}
+
+Plan plan_rolling(Cluster& cluster, const RollingRequest& request) {
+  check_request(request);
+  return RollingRestart(cluster, request).plan();
 }
 
 }  // namespace spilo::control

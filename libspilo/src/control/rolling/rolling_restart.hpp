@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "control/members/spared_work.hpp"
+#include "spilo/plan.hpp"
 
 namespace spilo::control {
 
@@ -35,5 +36,7 @@ struct RollingReport : Report {
 // Reports the phases to the cluster's caller. Exit::error: nothing was done. Exit::failed: it has
 // stopped after some steps, and can be repeated.
 RollingReport restart_rolling(Cluster& cluster, const RollingRequest& request);
+// The dry run. Throws Stop if the rolling restart would stop.
+Plan plan_rolling(Cluster& cluster, const RollingRequest& request);
 
 }  // namespace spilo::control
