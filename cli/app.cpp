@@ -80,13 +80,6 @@ Aborted aborted(Terminal& terminal) {
                        "ask nothing with --force.");
 }
 
-std::string answer_to(Terminal& terminal, std::string_view prompt) {
-  terminal.out(prompt);
-  if (const auto line = terminal.read_line()) return std::string(trimmed(*line));
-  terminal.out("\n");
-  throw aborted(terminal);
-}
-
 }  // namespace
 
 std::unique_ptr<Terminal> system_terminal() {
@@ -96,11 +89,29 @@ std::unique_ptr<Terminal> system_terminal() {
 App::App(GlobalOptions options, Terminal& terminal)
     : Caller(options.compat), options_(std::move(options)), terminal_(terminal) {}
 
+void App::print(std::string_view text) {
+  if (options_.prints_result)
+    terminal_.err(text);
+  else
+    terminal_.out(text);
+}
+
+void App::note(std::string_view line) {
+  terminal_.err(std::string(line) + "\n");
+  result_.add_note(line);
+}
+
+std::string App::answer_to(std::string_view prompt) {
+  print(prompt);
+  if (const auto line = terminal_.read_line()) return std::string(trimmed(*line));
+  print("\n");
+  throw aborted(terminal_);
+}
+
 std::string App::ask(std::string_view question, std::optional<std::string> otherwise) {
   for (;;) {
-    auto answer = answer_to(
-        terminal_,
-        otherwise ? fmt::format("{} [{}]: ", question, *otherwise) : fmt::format("{}: ", question));
+    auto answer = answer_to(otherwise ? fmt::format("{} [{}]: ", question, *otherwise)
+                                      : fmt::format("{}: ", question));
     if (!answer.empty()) return answer;
     if (otherwise) return *otherwise;
   }
@@ -108,10 +119,10 @@ std::string App::ask(std::string_view question, std::optional<std::string> other
 
 bool App::confirm(std::string_view question) {
   for (;;) {
-    const auto answer = lower_case(answer_to(terminal_, fmt::format("{} [y/N]: ", question)));
+    const auto answer = lower_case(answer_to(fmt::format("{} [y/N]: ", question)));
     if (answer == "y" || answer == "yes") return true;
     if (answer.empty() || answer == "n" || answer == "no") return false;
-    terminal_.out("Please answer y or n.\n");
+    say("Please answer y or n.");
   }
 }
 
@@ -127,7 +138,7 @@ std::string App::ask_secret(std::string_view question) {
 std::string App::file_text(const std::string& name) {
   if (name == "-") return terminal_.read_all();
   auto text = read_whole_file(name);
-  if (!text) throw Stop(Exit::error, fmt::format("{} can't be read", name));
+  if (!text) throw Stop(Exit::error, Reason::not_found, fmt::format("{} can't be read", name));
   return std::move(*text);
 }
 
@@ -135,7 +146,11 @@ void App::phase(const ReportedDecision& decision, WallTime start) {
   say(phase_line(decision, start));
 }
 
-Exit App::tell(const Report& report) {
+Exit App::tell(const Report& report, const NodeName& member) {
+  if (member.empty())
+    result_.add(report);
+  else
+    result_.add(report, member.str());
   if (!report.text.empty()) say(report.text);
   if (!report.advice.empty()) note(report.advice);
   return report.code;

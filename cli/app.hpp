@@ -11,6 +11,7 @@
 
 #include "cli/exit.hpp"
 #include "cli/interrupt.hpp"
+#include "cli/result.hpp"
 #include "control/base/caller.hpp"
 #include "control/base/settings.hpp"
 
@@ -18,11 +19,12 @@ namespace spilo::cli {
 
 struct GlobalOptions {
   std::string program = "spiloctl";
-  std::string config_file;  // -c
-  std::string dcs_url;      // -d
-  std::string node_url;     // --node
-  bool insecure = false;    // -k
-  bool compat = false;      // exit codes and texts of patronictl
+  std::string config_file;     // -c
+  std::string dcs_url;         // -d
+  std::string node_url;        // --node
+  bool insecure = false;       // -k
+  bool compat = false;         // exit codes and texts of patronictl
+  bool prints_result = false;  // standard output gets only the CommandResult
 };
 
 // Input and output for the user: results go to standard output, everything else to standard error.
@@ -48,15 +50,19 @@ class App final : public Caller {
   const GlobalOptions& options() const noexcept { return options_; }
   Terminal& terminal() noexcept { return terminal_; }
 
-  // say() prints a line to standard output, note() to standard error.
-  void say(std::string_view line) override { terminal_.out(std::string(line) + "\n"); }
-  void note(std::string_view line) override { terminal_.err(std::string(line) + "\n"); }
+  CommandResult& result() noexcept { return result_; }
+
+  // say() prints a line to standard output, note() to standard error. With `prints_result`, all text
+  // for people goes to standard error.
+  void say(std::string_view line) override { print(std::string(line) + "\n"); }
+  void note(std::string_view line) override;
   void announce(std::string_view line) override { say(stamp() + " " + std::string(line)); }
   void phase(const ReportedDecision& decision, WallTime start) override;
-  void print(std::string_view text) { terminal_.out(text); }
+  void print(std::string_view text);
 
-  // Prints the report, and returns its code.
-  Exit tell(const Report& report);
+  // Prints the report, adds it to the result, and returns its code. A command for several members
+  // names the `member`.
+  Exit tell(const Report& report, const NodeName& member = {});
 
   // Asks until the user answers, and returns the answer. `otherwise` is the default: it is shown in
   // brackets, and an empty answer selects it. Without a default an empty answer is not accepted.
@@ -72,8 +78,11 @@ class App final : public Caller {
   std::string stamp() const;
 
  private:
+  std::string answer_to(std::string_view prompt);
+
   GlobalOptions options_;
   Terminal& terminal_;
+  CommandResult result_;
 };
 
 // Finds the configuration file, and reads it. Throws Stop if the configuration has errors.

@@ -78,6 +78,7 @@ json::Value tags_cell(const json::Value& member, const ListOptions& options) {
 struct Place {
   const json::Value* member;
   std::string prefix;  // before the name, in a topology
+  std::string upstream = {};
 };
 
 // Orders the members for `topology`: each member comes below its parent, the member that it
@@ -107,6 +108,8 @@ std::vector<Place> tree(const std::vector<const json::Value*>& members) {
   const auto add = [&](auto&& self, const json::Value* member, std::size_t level) -> void {
     if (!placed.insert(member).second) return;
     places.push_back({member, level == 0 ? "" : std::string(2 * (level - 1), ' ') + "+ "});
+    for (const auto& [parent, below] : children)
+      if (std::ranges::contains(below, member)) places.back().upstream = parent;
     for (const auto* child : children[member->get_string("name")]) self(self, child, level + 1);
   };
   if (leader)
@@ -346,6 +349,19 @@ std::string render_members(const json::Value& document,
   std::string out = render(members_table(document, initialize, options), options.format);
   if (options.format == Format::pretty || options.format == Format::topology)
     out += service_info(document, options.now);
+  return out;
+}
+
+json::Array topology_rows(const json::Value& document) {
+  std::vector<const json::Value*> members;
+  for (const auto& member : listed_members(document)) members.push_back(&member);
+  json::Array out;
+  for (const auto& place : tree(members))
+    out.push_back(json::Object{{"cluster", document.get_string("scope")},
+                               {"member", place.member->get_string("name")},
+                               {"role", place.member->get_string("role")},
+                               {"state", place.member->get_string("state")},
+                               {"upstream", place.upstream}});
   return out;
 }
 

@@ -33,6 +33,9 @@ std::string render_members(const json::Value& document,
                            const std::optional<std::string>& initialize,
                            const ListOptions& options);
 
+// The members in the order of `topology`, each with the member that it follows as `upstream`.
+json::Array topology_rows(const json::Value& document);
+
 // The table of the command `history`: TL, LSN, Reason, Timestamp, New Leader.
 Table history_table(const std::vector<HistoryLine>& lines);
 

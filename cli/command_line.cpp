@@ -134,20 +134,36 @@ bool is_set(const char* variable) {
   return value && *value && std::string_view(value) != "0";
 }
 
-Exit run_verb(Line& line, Terminal& terminal) {
-  if (!line.format.empty()) {
-    const auto format = parse_format(line.format);
-    if (!format && line.format != "text")
-      throw WrongArguments(
-          fmt::format("There is no format '{}'. Formats are pretty, topology, tsv, json and yaml.",
-                      line.format));
-    if (format) {
-      line.verb.format = *format;
-      line.verb.format_given = true;
-    }
-  }
+// Also works for arguments that the parser refuses.
+bool asks_for_json(const std::vector<std::string>& arguments) {
+  constexpr std::array<std::string_view, 4> names = {"-f", "--format", "-o", "--output"};
+  for (std::size_t at = 1; at < arguments.size(); ++at)
+    if (arguments[at] == "--format=json" ||
+        (arguments[at] == "json" && std::ranges::contains(names, arguments[at - 1])))
+      return true;
+  return false;
+}
+
+void read_format(Line& line) {
+  if (line.format.empty() || line.format == "text") return;
+  if (line.has_result && line.format != "json")
+    throw WrongArguments(
+        fmt::format("This command has the formats text and json, but not '{}'.", line.format));
+  // With --compat a refused command counts as done.
+  if (line.has_result && line.global.compat)
+    throw WrongArguments("patronictl has no JSON for this command. Use spiloctl without --compat.");
+  const auto format = parse_format(line.format);
+  if (!format)
+    throw WrongArguments(fmt::format(
+        "There is no format '{}'. Formats are pretty, topology, tsv, json and yaml.", line.format));
+  line.verb.format = *format;
+  line.verb.format_given = true;
+}
+
+Exit run_verb(Line& line, App& app) {
+  read_format(line);
   require_role(line.verb.role);
-  App app(line.global, terminal);
+  if (line.verb.dry_run) line.verb.force = true;  // it asks no question
   if (line.text.empty()) return line.chosen(app);
 
   const char* reason = std::getenv("SPILOCTL_REASON");
@@ -161,6 +177,44 @@ Exit run_verb(Line& line, Terminal& terminal) {
     record.finish(stop.code());
     throw;
   }
+}
+
+std::string json_line(const json::Value& document) {
+  return json::dump(document, json::Style::spaced) + "\n";
+}
+
+Exit run_line(Line& line, Terminal& terminal) {
+  const bool for_program = line.format == "json" && !line.global.compat;
+  line.global.prints_result = for_program && line.has_result;
+  if (line.global.prints_result && !line.shares_output) print_last_result();
+  App app(line.global, terminal);
+
+  auto code = Exit::done;
+  bool stopped = false;
+  bool parser_refuses = false;
+  try {
+    code = run_verb(line, app);
+  } catch (const Stop& stop) {
+    const bool aborted = dynamic_cast<const Aborted*>(&stop) != nullptr;
+    const auto text = stop.message() + (line.global.compat ? std::string() : stop.advice());
+    terminal.err((aborted ? "" : "Error: ") + text + "\n");
+    code = stop.code();
+    app.result().add({code, text, {}, stop.reason()});
+    stopped = true;
+    parser_refuses = dynamic_cast<const WrongArguments*>(&stop) != nullptr;
+  }
+
+  // A command with a JSON format of its own prints the result only instead of that output.
+  if (line.global.prints_result || (for_program && stopped)) {
+    const auto text = json_line(app.result().document(code, app.may_have_changed()));
+    if (line.shares_output)
+      terminal.err(text);
+    else
+      terminal.out(text);
+  }
+  // patronictl exits with 1 after every error except those of its parser. With --compat do the
+  // same.
+  return line.global.compat && code != Exit::done && !parser_refuses ? Exit::error : code;
 }
 
 }  // namespace
@@ -190,26 +244,18 @@ int run(const std::vector<std::string>& arguments, Terminal& terminal) {
       verb =
           "The only plain argument is the cluster. Name a member with an option, such as "
           "--candidate.";
+    if (verb.empty()) verb = wrong.what();
     terminal.err(fmt::format("Error: {}\n`{} --help` shows commands, options and examples.\n",
-                             verb.empty() ? wrong.what() : verb,
+                             verb,
                              line.global.program));
+    if (asks_for_json(own) && !line.global.compat) {
+      CommandResult result;
+      result.add({Exit::usage, verb});
+      terminal.out(json_line(result.document(Exit::usage, false)));
+    }
     return static_cast<int>(Exit::usage);
   }
-  auto code = Exit::done;
-  bool parser_refuses = false;
-  try {
-    code = run_verb(line, terminal);
-  } catch (const Stop& stop) {
-    const bool aborted = dynamic_cast<const Aborted*>(&stop) != nullptr;
-    const auto advice = line.global.compat ? std::string() : stop.advice();
-    terminal.err((aborted ? "" : "Error: ") + stop.message() + advice + "\n");
-    code = stop.code();
-    parser_refuses = dynamic_cast<const WrongArguments*>(&stop) != nullptr;
-  }
-  // patronictl exits with 1 after every error except those of its parser. With --compat do the
-  // same.
-  if (line.global.compat && code != Exit::done && !parser_refuses) code = Exit::error;
-  return static_cast<int>(code);
+  return static_cast<int>(run_line(line, terminal));
 }
 
 std::map<std::string, std::vector<std::string>> verbs_and_options() {

@@ -21,7 +21,8 @@ class WrongArguments : public Stop {
 // The input has ended before the answer to a question.
 class Aborted : public Stop {
  public:
-  explicit Aborted(std::string advice) : Stop(Exit::error, "Aborted!", std::move(advice)) {}
+  explicit Aborted(std::string advice)
+      : Stop(Exit::error, Reason::cancelled, "Aborted!", std::move(advice)) {}
 };
 
 }  // namespace spilo::cli

@@ -11,6 +11,9 @@ namespace spilo::cli {
 // end_after_bug().
 void install_interrupt_handler();
 
+// From now on, Ctrl-C and a bug also print a failure as JSON on standard output.
+void print_last_result() noexcept;
+
 // Prints `what` with advice, and exits with Exit::unknown. It runs no destructor, because operations
 // that have not ended still use their objects. Safe in a signal handler.
 [[noreturn]] void end_after_bug(const char* what) noexcept;

@@ -11,7 +11,9 @@ namespace {
 std::string text_of_command(const CLI::App& command) {
   auto text = command.get_name();
   for (const auto* option : command.get_options()) {
-    if (option->count() == 0 || option->get_name() == "--reason") continue;
+    if (option->count() == 0 || option->get_name() == "--reason" ||
+        option->get_name() == "--format")
+      continue;
     if (!option->get_positional()) text += " " + option->get_name();
     const auto type = option->get_type_name();
     constexpr std::array<std::string_view, 10> harmless_types = {
@@ -37,6 +39,7 @@ class Builder {
         std::string("Examples:\n") + examples +
         "\n`spiloctl --help` lists the options of all commands, such as -c, and the exit codes.");
     sub->callback([&line = line_, sub, function = std::move(function)] {
+      line.shares_output = sub->get_name() == "lock";
       if (sub->get_option_no_throw("--reason") != nullptr) line.text = text_of_command(*sub);
       line.chosen = [&line, function](App& app) { return function(app, line.verb); };
     });
@@ -100,6 +103,9 @@ class Builder {
         ->check(CLI::PositiveNumber)
         ->type_name("SEC");
   }
+  void dry_run(CLI::App& sub) {
+    sub.add_flag("--dry-run", line_.verb.dry_run, "print the plan and its risks; change nothing");
+  }
   void no_wait(CLI::App& sub) {
     sub.add_flag("--no-wait", line_.verb.no_wait, "return as soon as the request is accepted");
   }
@@ -136,6 +142,11 @@ void add_views(Builder& make) {
   make.words(
       tree, "one or more clusters; default: `scope` of the configuration file", "[CLUSTER...]");
   make.watch(tree);
+
+  make.verb("clusters",
+            "List the clusters in the store and its namespace",
+            "  spiloctl -d etcd3://10.0.0.1:2379 clusters\n",
+            show_clusters);
 
   auto& past = make.verb("history",
                          "Show the timelines, and the leader that began each",
@@ -225,6 +236,28 @@ void add_views(Builder& make) {
   make.format(sentences, "text (the default), pretty, tsv, json or yaml");
 }
 
+void add_wait(Builder& make) {
+  auto& v = make.line().verb;
+  auto& sub = make.verb("wait",
+                        "Wait until the cluster is healthy, a member leads, or a member is ready",
+                        "  spiloctl wait --members 3   exit code 5: not reached in time\n"
+                        "  spiloctl wait --member node2 --state stopped --timeout 60\n",
+                        wait_for_cluster);
+  make.cluster(sub);
+  const auto is_given = [](const std::string& word) { return word.empty() ? "is empty" : ""; };
+  sub.add_flag("--leader", v.only_leader, "only until a member runs as the leader");
+  sub.add_option("-m,--member", v.member, "only until this member leads, or has caught up")
+      ->type_name("MEMBER")
+      ->check(is_given);
+  sub.add_option("--state", v.state, "until that member is running, streaming, stopped, …")
+      ->type_name("STATE")
+      ->check(is_given);
+  sub.add_option("--members", v.member_count, "the healthy cluster has at least N members")
+      ->check(CLI::PositiveNumber)
+      ->type_name("N");
+  make.timeout(sub, "how long to wait (5 minutes)");
+}
+
 void add_activity(Builder& make) {
   auto& past = make.verb("events",
                          "Show the commands, and each change of the leader or of a setting",
@@ -268,6 +301,7 @@ void add_handovers(Builder& make) {
   planned.add_option("--scheduled", v.scheduled, "a timestamp, or now")->type_name("WHEN");
   planned.add_flag(
       "--no-terminate", v.no_terminate, "give up instead of terminating a long transaction");
+  make.dry_run(planned);
   make.force(planned);
   make.no_wait(planned);
   make.wait_for_work(planned, "wait this long for DDL and index builds, and never terminate them")
@@ -285,6 +319,7 @@ void add_handovers(Builder& make) {
           "--leader,--primary,--master", v.leader, "as in Patroni 3: a switchover from this leader")
       ->type_name("MEMBER");
   forced.add_option("--candidate", v.candidate, "the next leader; required")->type_name("MEMBER");
+  make.dry_run(forced);
   make.force(forced);
   make.no_wait(forced);
   make.timeout(forced, "how long to wait for the outcome (30 s, or more with a long loop_wait)");
@@ -385,6 +420,7 @@ void add_actions(Builder& make) {
                   "how long a start may take before a primary is failed over")
       ->type_name("TIME");
   make.running_work(again);
+  make.dry_run(again);
   make.force(again);
   make.no_wait(again);
   again
@@ -519,12 +555,26 @@ void add_reasons(CLI::App& root, std::size_t views, std::string& reason) {
           ->type_name("TEXT");
 }
 
+// Each command without a format of its own can print its result as JSON.
+void add_result_formats(CLI::App& root, Line& line) {
+  for (auto* command : root.get_subcommands([](CLI::App*) { return true; })) {
+    if (command->get_option_no_throw("--format") != nullptr) continue;
+    const auto keep = [&line](const std::string& format) {
+      line.format = format;
+      line.has_result = true;
+    };
+    command->add_option_function<std::string>("-f,--format", keep, "text or json")
+        ->type_name("FORMAT");
+  }
+}
+
 }  // namespace
 
 void add_verbs(CLI::App& root, Line& line) {
   Builder builder(root, line);
   add_views(builder);
   add_activity(builder);
+  add_wait(builder);
   const auto views = root.get_subcommands([](CLI::App*) { return true; }).size();
   add_handovers(builder);
   add_upgrade(builder);
@@ -533,6 +583,7 @@ void add_verbs(CLI::App& root, Line& line) {
   add_lock(builder);
   add_config(builder);
   add_reasons(root, views, line.verb.reason);
+  add_result_formats(root, line);
 }
 
 }  // namespace spilo::cli

@@ -20,10 +20,16 @@ Exit check_store(App& app, const VerbOptions& options) {
   using Verdict = check::Finding::Verdict;
   std::array<int, 3> counts{};
   const auto count = [&](Verdict verdict) { return counts[static_cast<std::size_t>(verdict)]; };
+  json::Array checks;
   const auto report = [&](const check::Finding& finding) {
     constexpr std::array words = {"passed", "FAILED", "not tested"};
     const auto kind = static_cast<std::size_t>(finding.verdict);
     ++counts[kind];
+    constexpr std::array verdicts = {"passed", "failed", "not_tested"};
+    checks.push_back(json::Object{{"check", finding.name},
+                                  {"verdict", verdicts[kind]},
+                                  {"claim", finding.claim},
+                                  {"detail", finding.detail}});
     app.say(fmt::format("{:<11} {}: {}", words[kind], finding.name, finding.claim));
     if (finding.verdict == Verdict::failed) app.say(fmt::format("{:<11} {}", "", finding.detail));
   };
@@ -36,6 +42,7 @@ Exit check_store(App& app, const VerbOptions& options) {
   // On broken records, the suite would only repeat the failure after long waits.
   if (count(Verdict::failed) == 0) check::check_conformance(settings.store, prefix, only, report);
 
+  app.result().set("checks", std::move(checks));
   app.say(fmt::format("{} passed, {} failed, {} not tested.",
                       count(Verdict::passed),
                       count(Verdict::failed),

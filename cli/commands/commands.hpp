@@ -10,6 +10,7 @@
 #include "control/base/cluster.hpp"
 #include "control/members/spared_work.hpp"
 #include "model/cluster_view.hpp"
+#include "spilo/plan.hpp"
 
 namespace spilo::cli {
 
@@ -23,6 +24,7 @@ struct VerbOptions {
   bool watch = false;
   double watch_s = 0;  // 0: only when something changes
   bool force = false;
+  bool dry_run = false;
   bool no_wait = false;
   bool no_terminate = false;
   bool terminate = false;
@@ -37,6 +39,10 @@ struct VerbOptions {
   std::string scheduled;
   std::string reason;
   bool blocked = false;  // of the command `sessions`
+  // Options of the command `wait`.
+  bool only_leader = false;
+  std::string state;
+  int member_count = 0;
   // Options of the command `restart`.
   bool any = false;
   bool pending = false;
@@ -83,6 +89,8 @@ struct VerbOptions {
 
 Exit list(App& app, const VerbOptions& options);
 Exit topology(App& app, const VerbOptions& options);
+Exit show_clusters(App& app, const VerbOptions& options);
+Exit wait_for_cluster(App& app, const VerbOptions& options);
 Exit history(App& app, const VerbOptions& options);
 Exit version(App& app, const VerbOptions& options);
 Exit dsn(App& app, const VerbOptions& options);
@@ -148,6 +156,9 @@ Patience patience_in(const App& app, const VerbOptions& options);
 // Throws Stop with a usage error unless `role` is leader, primary, standby-leader, replica,
 // standby, any or empty.
 void require_role(const std::string& role);
+
+// Prints the result of --dry-run.
+Exit show_plan(App& app, const Plan& plan);
 
 // Prints the table of the command `list`.
 void show_members(App& app, Cluster& cluster, Picture picture);

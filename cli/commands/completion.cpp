@@ -65,13 +65,15 @@ Exit completion(App& app, const VerbOptions& options) {
   std::string function = program;
   for (char& letter : function)
     if (letter == '-' || letter == '.') letter = '_';
-  if (shell == "zsh") app.print("autoload -U +X bashcompinit && bashcompinit\n");
-  app.print(fmt::format(fmt::runtime(bash_template),
+  std::string script = shell == "zsh" ? "autoload -U +X bashcompinit && bashcompinit\n" : "";
+  script += fmt::format(fmt::runtime(bash_template),
                         program,
                         function,
                         fmt::join(global_option_names(), " "),
                         fmt::join(verbs, " "),
-                        cases));
+                        cases);
+  if (!app.options().prints_result) app.print(script);
+  app.result().set("script", std::move(script));
   return Exit::done;
 }
 

@@ -7,6 +7,7 @@
 #include "control/handover/handover.hpp"
 #include "control/handover/handover_checks.hpp"
 #include "control/handover/lost_rows.hpp"
+#include "control/plan/planner.hpp"
 #include "model/codec.hpp"
 
 namespace spilo::cli {
@@ -44,6 +45,7 @@ void choose_candidate(App& app,
   const auto warnings = examine_candidates(cluster, view, options.site, request);
   if (!options.site.empty())
     app.say(fmt::format("The candidate in zone {} is {}.", options.site, request.candidate));
+  if (options.dry_run) return;  // the plan has the warnings
   for (const auto& warning : warnings) app.note("Warning: " + warning);
 }
 
@@ -105,16 +107,22 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
     request.at = scheduled_time(app, when);
     check_time(app, picture.view, *request.at, when);
   }
+  auto patience = options.work_wait_s ? patience_in(app, options) : Patience{Spares::nothing, {}};
+  patience.for_long_jobs = false;
+  if (options.dry_run) {
+    Planner planner(cluster, picture.view, patience);
+    planner.hand_over(request);
+    return show_plan(app, planner.plan);
+  }
   ask_consent(app, cluster, options, picture.view, request);
   // Without a leader, the candidate may lack any number of commits. Patroni ignores `led_by`.
   if (!is_switchover && !options.force && holder(cluster.load().view) != holder(picture.view))
     throw Stop(app.refused(),
+               Reason::leader_mismatch,
                "The leader has changed or was lost while the question was open. Nothing was "
                "changed: repeat the command.");
 
   const InterruptNotice notice(request_goes_on, app.compat());
-  auto patience = options.work_wait_s ? patience_in(app, options) : Patience{Spares::nothing, {}};
-  patience.for_long_jobs = false;
   SparedWork work(cluster, patience);
   const bool stops_now = is_switchover && !request.at && !request.no_wait && !app.compat();
   const auto* leader = stops_now ? picture.view.member(NodeName(request.leader)) : nullptr;
@@ -124,6 +132,9 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
     request.spare_ddl = work.for_agent() == Spares::ddl;
     outcome = hand_over(cluster, picture, request);
   } while (leader != nullptr && work.must_repeat(*leader, outcome));
+  app.result().add(outcome);
+  app.result().set("old_leader", request.leader);
+  app.result().set("leader", outcome.leader);
   if (!outcome.advice.empty()) app.note(outcome.advice);
   const bool stamped = outcome.code == Exit::done || outcome.table;
   if (!outcome.text.empty()) app.say((stamped ? app.stamp() + " " : "") + outcome.text);
@@ -138,7 +149,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
       app.note(fmt::format("{} can't be read: {}", cluster.where(), now.error().text()));
     }
   }
-  if (const auto last = work.terminated(); !last.empty()) app.say(last);
+  app.tell({Exit::done, work.terminated()});
   return outcome.code == Exit::done ? Exit::done : app.refused(outcome.code);
 }
 

@@ -14,6 +14,7 @@
 #include "control/members/reinit.hpp"
 #include "control/members/reload.hpp"
 #include "control/members/restart.hpp"
+#include "control/plan/planner.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -77,7 +78,7 @@ void require_yes(App& app,
                  const VerbOptions& options,
                  const std::string& question,
                  const std::string& refusal) {
-  if (!options.force && !app.confirm(question)) throw Stop(Exit::error, refusal);
+  if (!options.force && !app.confirm(question)) throw Stop(Exit::error, Reason::cancelled, refusal);
 }
 
 std::string schedule_text(App& app, const VerbOptions& options, std::string_view action) {
@@ -124,10 +125,8 @@ Exit restart(App& app, const VerbOptions& options) {
       return !member.pending_restart &&
              !needs_restart(cluster, member, picture.view.config_version);
     });
-  if (members.empty()) {
-    app.say("No member has a pending restart.");
-    return Exit::done;
-  }
+  if (members.empty() && !options.dry_run)
+    return app.tell({Exit::done, "No member has a pending restart."});
   // Restart replicas before the primary. A higher max_connections, for example, must be active on
   // the replicas first.
   const bool in_turn = !app.compat() && member_words(options).empty();
@@ -141,24 +140,29 @@ Exit restart(App& app, const VerbOptions& options) {
     members = {members[dice() % members.size()]};
   }
   const RestartPlan plan = plan_restart(app, options, picture.view, when);
+  if (options.dry_run) {
+    Planner planner(cluster, picture.view, patience_in(app, options));
+    for (const auto& member : members) planner.restart(member, plan);
+    return show_plan(app, planner.plan);
+  }
   const InterruptNotice notice(request_goes_on, app.compat());
   Exit code = Exit::done;
   SparedWork work(cluster, patience_in(app, options));
   for (auto it = members.begin(); it != members.end(); ++it) {
-    const auto result = app.tell(restart_member(cluster, picture.view, plan, *it, work));
+    const auto result = app.tell(restart_member(cluster, picture.view, plan, *it, work), it->name);
     code = std::max(code, result);
     if (!in_turn || result == Exit::done || it + 1 == members.end()) continue;
     // A member that refuses, for example because it has the new version already, still serves.
     if (result == Exit::refused && status_of(cluster, *it).get_string("state") == "running")
       continue;
-    app.say(fmt::format(
-        "Not restarted: {}, because the restart of {} failed. To restart a member all the same, "
-        "name it.",
-        names_of(std::vector<Member>(it + 1, members.end())),
-        it->name.str()));
+    app.tell({Exit::done,
+              fmt::format("Not restarted: {}, because the restart of {} failed. To restart a "
+                          "member all the same, name it.",
+                          names_of(std::vector<Member>(it + 1, members.end())),
+                          it->name.str())});
     break;
   }
-  if (const auto last = work.terminated(); !last.empty() && !app.compat()) app.say(last);
+  if (!app.compat()) app.tell({Exit::done, work.terminated()});
   return code;
 }
 
@@ -172,7 +176,7 @@ Exit reload(App& app, const VerbOptions& options) {
   const InterruptNotice notice(request_goes_on, app.compat());
   Exit code = Exit::done;
   for (const auto& member : members)
-    code = std::max(code, app.tell(reload_member(cluster, picture.view, member)));
+    code = std::max(code, app.tell(reload_member(cluster, picture.view, member), member.name));
   return code;
 }
 
@@ -188,7 +192,7 @@ Exit reinit(App& app, const VerbOptions& options) {
     const auto all = select_members(cluster, picture.view, "replica", {});
     names.push_back(
         app.ask(fmt::format("Which member do you want to reinitialize [{}]?", names_of(all)), ""));
-    if (names.back().empty()) throw Stop(Exit::error, "Aborted reinitialize");
+    if (names.back().empty()) throw Stop(Exit::error, Reason::cancelled, "Aborted reinitialize");
   }
   const auto& view = picture.view;
   // The leader of a standby cluster can be reinitialized, too: it copies the external server.
@@ -215,7 +219,7 @@ Exit reinit(App& app, const VerbOptions& options) {
       code = std::max(code, app.tell(*refusal));
       continue;
     }
-    app.say("Success: reinitialize for member " + member.name.str());
+    app.tell({Exit::done, "Success: reinitialize for member " + member.name.str()});
     waiting.push_back(std::move(before));
   }
 
@@ -256,7 +260,8 @@ Exit flush(App& app, const VerbOptions& options) {
     ask_consent(app, options, "flush scheduled restart of", members);
     const InterruptNotice notice(request_goes_on, app.compat());
     Exit code = Exit::done;
-    for (const auto& one : members) code = std::max(code, app.tell(flush_restart(cluster, one)));
+    for (const auto& one : members)
+      code = std::max(code, app.tell(flush_restart(cluster, one), one.name));
     return code;
   }
   if (const auto end = nothing_to_withdraw(cluster, picture.view)) return app.tell(*end);

@@ -19,28 +19,28 @@ Exit set_pause(App& app, const VerbOptions& options, bool wanted) {
   if (options.wait) cluster.store();
   const Picture picture = cluster.load();
   if (is_paused(cluster, picture) == wanted)
-    throw Stop(Exit::error, wanted ? "Cluster is already paused" : "Cluster is not paused");
+    throw Stop(Exit::error,
+               Reason::already_done,
+               wanted ? "Cluster is already paused" : "Cluster is not paused");
 
   const std::string verb = wanted ? "pause" : "resume";
   const InterruptNotice notice(change_was_sent, app.compat());
-  if (const auto refusal = write_pause(cluster, picture, wanted)) {
-    app.say(refusal->text);
-    return refusal->code;
-  }
+  if (const auto refusal = write_pause(cluster, picture, wanted))
+    return app.tell({refusal->code, refusal->text, {}, refusal->reason});
 
   if (options.wait) {
     app.say(fmt::format("'{}' request sent, waiting until it is recognized by all nodes", verb));
     const auto behind = wait_for_members(cluster, picture.view, wanted);
     if (!behind.empty()) {
-      app.say(fmt::format("{} members didn't recognize {} state: {}",
-                          behind.size(),
-                          verb,
-                          fmt::join(behind, ", ")));
-      if (!app.compat()) return Exit::unknown;
+      const auto text = fmt::format(
+          "{} members didn't recognize {} state: {}", behind.size(), verb, fmt::join(behind, ", "));
+      if (!app.compat()) return app.tell({Exit::unknown, text, {}, Reason::unconfirmed});
+      app.say(text);
     }
   }
-  app.say(fmt::format("Success: cluster management is {}", wanted ? "paused" : "resumed"));
-  return Exit::done;
+  return app.tell(
+      {Exit::done,
+       fmt::format("Success: cluster management is {}", wanted ? "paused" : "resumed")});
 }
 
 }  // namespace

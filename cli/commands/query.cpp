@@ -7,6 +7,7 @@
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
+#include "control/base/as_failure.hpp"
 #include "control/base/cluster.hpp"
 #include "model/codec.hpp"
 #include "pg/base/connection.hpp"
@@ -96,13 +97,22 @@ void print_rows(App& app, const pg::Rows& rows, const VerbOptions& options) {
   app.print(out);
 }
 
-void print_failure(App& app, const std::string& message, const VerbOptions& options) {
+// Returns the exit code of the report.
+Exit print_failure(App& app, const Report& report, const VerbOptions& options) {
   Table table;
   table.columns = {{"timestamp"}, {"message"}};
   table.headings = false;
   table.delimiter = options.delimiter;
-  table.rows.push_back({json::Value(app.stamp()), json::Value(message)});
+  table.rows.push_back({json::Value(app.stamp()), json::Value(report.text)});
+  if (options.format == Format::json && !app.compat()) {
+    const auto failure = as_failure(report);
+    table.columns.push_back({"code"});
+    table.columns.push_back({"reason"});
+    table.rows[0].emplace_back(to_text(static_cast<Reason>(failure.code)));
+    table.rows[0].emplace_back(to_text(failure.reason));
+  }
   app.print(render(table, format_of(options)));
+  return report.code;
 }
 
 // Replaces the advice in the error of a refused login. The original advice is for spilod, whose
@@ -129,11 +139,14 @@ Exit ask(App& app,
   const Picture picture = cluster.load();
   if (!app.compat()) require_members(cluster, picture.view);  // the name may be wrong
   std::string reasons;
+  auto cause =
+      options.member.empty() && options.role.empty() ? Reason::no_leader : Reason::no_member;
   for (const auto& member : suitable_members(picture.view, options)) {
     auto opened = app.wait(
         pg::Connection::open(app.clock(), params_of(member, options, password), app.in(5s)));
     if (opened.has_error()) {
       reasons += fmt::format("{}{}", reasons.empty() ? ": " : "; ", cause_of(opened.error()));
+      cause = reason_of_member(opened.error());
       continue;
     }
     auto connection = std::move(*opened);
@@ -146,15 +159,16 @@ Exit ask(App& app,
       return Exit::done;
     }
     if (!app.compat()) app.note(rows.error().detail());
-    print_failure(app, state.empty() ? rows.error().text() : "ERROR, SQLSTATE: " + state, options);
-    return !state.empty() || is_certain(rows.error()) ? Exit::error : Exit::unknown;
+    const auto code = !state.empty() || is_certain(rows.error()) ? Exit::error : Exit::unknown;
+    const auto text = state.empty() ? rows.error().text() : "ERROR, SQLSTATE: " + state;
+    return print_failure(app, {code, text, {}, Reason::command_failed}, options);
   }
   const auto wanted = !options.member.empty() ? "member " + options.member
                       : options.role.empty()  ? std::string("role leader")
                                               : "role " + options.role;
   if (app.compat() && !reasons.empty()) app.note(std::exchange(reasons, {}).substr(2));
-  print_failure(app, fmt::format("No connection to {} is available{}", wanted, reasons), options);
-  return Exit::error;
+  const auto text = fmt::format("No connection to {} is available{}", wanted, reasons);
+  return print_failure(app, {Exit::error, text, {}, cause}, options);
 }
 
 }  // namespace

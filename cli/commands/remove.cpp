@@ -25,23 +25,25 @@ Exit remove(App& app, const VerbOptions& options) {
   // Several questions protect against a mistake, because a running cluster would lose its
   // configuration and its history.
   if (app.ask("Please confirm the cluster name to remove") != cluster.name())
-    throw Stop(Exit::error, "Cluster names specified do not match");
+    throw Stop(Exit::error, Reason::cancelled, "Cluster names specified do not match");
   const std::string phrase = "Yes I am aware";
   if (app.ask(fmt::format("You are about to remove all that {} knows about {}; the databases "
                           "themselves stay. Please type: \"{}\"",
                           cluster.where(),
                           cluster.name(),
                           phrase)) != phrase)
-    throw Stop(Exit::error, fmt::format("You did not exactly type \"{}\"", phrase));
+    throw Stop(
+        Exit::error, Reason::cancelled, fmt::format("You did not exactly type \"{}\"", phrase));
   // The cluster may have started while the user was answering.
   const auto leader = picture.view.leader ? picture.view.leader : cluster.load().view.leader;
   if (leader && app.ask("This cluster is running. Please type the name of its leader") !=
                     leader->holder.str())
-    throw Stop(Exit::error, "You did not specify the current leader of the cluster");
+    throw Stop(
+        Exit::error, Reason::member_leads, "You did not specify the current leader of the cluster");
 
   const InterruptNotice notice(change_was_sent, app.compat());
   remove_cluster(cluster);
-  if (!app.compat()) app.say(fmt::format("Cluster {} is removed.", cluster.name()));
+  if (!app.compat()) app.tell({Exit::done, fmt::format("Cluster {} is removed.", cluster.name())});
   return Exit::done;
 }
 

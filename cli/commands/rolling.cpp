@@ -17,6 +17,7 @@ Exit rolling_restart(App& app, const VerbOptions& options) {
   const Picture picture = cluster.load();
   const auto members = select_members(cluster, picture.view, "", request.members);
   show_members(app, cluster, picture);
+  if (options.dry_run) return show_plan(app, plan_rolling(cluster, request));
   const auto question = fmt::format(
       "Restart members {} one by one, with a switchover if it is needed?", names_of(members));
   require_yes(app, options, question, "Aborted restart");
@@ -25,7 +26,10 @@ Exit rolling_restart(App& app, const VerbOptions& options) {
       "\nInterrupted: the cluster completes the current step, and begins no other. You can repeat "
       "the command.\n",
       false);
-  return app.tell(restart_rolling(cluster, request));
+  const auto report = restart_rolling(cluster, request);
+  app.result().set("restarted", json::Array(report.restarted.begin(), report.restarted.end()));
+  app.result().set("leader", report.leader);
+  return app.tell(report);
 }
 
 }  // namespace spilo::cli

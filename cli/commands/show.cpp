@@ -1,4 +1,4 @@
-// Commands that only read: list, topology, history, version, dsn, rules.
+// Commands that only read: list, topology, clusters, history, version, dsn, rules.
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
@@ -8,6 +8,7 @@
 #include "cli/cluster_table.hpp"
 #include "cli/commands/commands.hpp"
 #include "control/base/cluster.hpp"
+#include "control/base/known_cluster.hpp"
 #include "control/base/member_word.hpp"
 #include "control/inspect/overview.hpp"
 #include "control/inspect/versions.hpp"
@@ -69,6 +70,8 @@ void show_all(App& app,
     if (picture.view.index == dcs::Index{} || !overview.cluster().catch_up(picture))
       picture = overview.load();
     auto& cluster = overview.cluster();
+    // A watch also waits for a cluster that does not exist yet.
+    if (!app.compat() && !options.watch) require_known(cluster, picture.view);
     if (has_room && overview.outage().empty()) explain_missing_leader(cluster, picture);
     text += render_members(picture.document,
                            picture.view.initialize,
@@ -110,6 +113,11 @@ Exit show(App& app, const VerbOptions& options) {
   auto clusters = open_all(app, options);
   std::vector<Picture> pictures(clusters.size());
   show_all(app, clusters, pictures, options);
+  if (app.options().prints_result) {
+    json::Array rows;
+    for (const auto& picture : pictures) rows.append_range(topology_rows(picture.document));
+    app.result().set("members", std::move(rows));
+  }
   while (options.watch) {
     wait_for_change(app, clusters, pictures, options.watch_s);
     try {
@@ -142,9 +150,20 @@ Exit list(App& app, const VerbOptions& options) {
 }
 
 Exit topology(App& app, const VerbOptions& given) {
+  if (given.watch && app.options().prints_result)
+    throw WrongArguments("topology prints one result. To follow changes, use `list -W -f json`.");
   VerbOptions options = given;
   options.format = Format::topology;
   return show(app, options);
+}
+
+Exit show_clusters(App& app, const VerbOptions&) {
+  if (!app.options().node_url.empty())
+    throw WrongArguments("Only the store knows all clusters. Give -c or -d instead of --node.");
+  const auto names = list_clusters(app, load_settings(app), app.in(to_read_a_cluster));
+  for (const auto& name : names) app.say(name);
+  app.result().set("clusters", json::Array(names.begin(), names.end()));
+  return Exit::done;
 }
 
 Exit history(App& app, const VerbOptions& options) {
@@ -165,6 +184,7 @@ Exit version(App& app, const VerbOptions& options) {
     app.say("patronictl version 4.1.4");
   else
     app.say(fmt::format("{} version {}", app.options().program, SPILO_VERSION));
+  app.result().set("version", SPILO_VERSION);
   if (options.words.empty() && app.options().node_url.empty()) return Exit::done;
 
   Cluster cluster(app, load_settings(app), cluster_word(options));
@@ -173,10 +193,16 @@ Exit version(App& app, const VerbOptions& options) {
   app.say("");
   std::map<std::string, std::vector<std::string>> by_version;
   Exit code = Exit::done;
+  json::Array rows;
   for (const auto& one : ask_versions(cluster, members)) {
+    rows.push_back(json::Object{{"member", one.member},
+                                {"libspilo", one.libspilo},
+                                {"patroni", one.patroni},
+                                {"postgres", one.postgres},
+                                {"problem", one.problem}});
     if (!one.problem.empty()) {
-      app.say(fmt::format("{}: failed to get version: {}", one.member, one.problem));
-      code = app.refused(Exit::error);
+      const auto text = fmt::format("{}: failed to get version: {}", one.member, one.problem);
+      code = app.tell({app.refused(Exit::error), text, {}, Reason::member_unavailable});
       continue;
     }
     const auto library = app.compat() ? std::string() : one.libspilo;
@@ -188,6 +214,7 @@ Exit version(App& app, const VerbOptions& options) {
         one.postgres != 0 ? " PostgreSQL " + server_version(one.postgres) : ""));
     by_version[library.empty() ? patroni : "libspilo " + library].push_back(one.member);
   }
+  app.result().set("members", std::move(rows));
   if (by_version.size() > 1 && !app.compat()) {
     app.say("\nThe members run different versions:");
     for (const auto& [program, names] : by_version)
@@ -219,10 +246,14 @@ Exit dsn(App& app, const VerbOptions& options) {
   if (!suitable.empty()) {
     const auto at = codec::parse_conn_url(suitable.front().conn_url);
     app.say(fmt::format("host={} port={}", at->host, at->port));
+    app.result().set("member", suitable.front().name.str());
+    app.result().set("host", at->host);
+    app.result().set("port", at->port);
     return Exit::done;
   }
   throw Stop(
       Exit::error,
+      options.member.empty() && options.role.empty() ? Reason::no_leader : Reason::no_member,
       "Can not find a suitable member",
       !options.member.empty()
           ? fmt::format(": {} has no member {} with an address", cluster.name(), options.member)

@@ -9,13 +9,19 @@
 namespace spilo::cli {
 namespace {
 
+void warn_in_output(App& app, std::string_view warning) {
+  const auto line = fmt::format("Warning: {}", warning);
+  app.say(line);
+  app.result().add_note(line);
+}
+
 Exit withdraw_order(App& app,
                     Cluster& cluster,
                     const Picture& picture,
                     const VerbOptions& options,
                     const SiteOrder& order) {
   const Goal& pending = order.goal.standby ? promotion : demotion;
-  if (!order.goal.standby) app.say(fmt::format("Warning: {}", risk_of_withdrawn_demotion));
+  if (!order.goal.standby) warn_in_output(app, risk_of_withdrawn_demotion);
   const auto question =
       fmt::format("The {} of {} is pending. Withdraw it?", pending.noun, cluster.name());
   require_yes(app, options, question, fmt::format("Aborted cluster {}", order.goal.noun));
@@ -40,7 +46,7 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
     if (goal.standby)
       app.note("Warning: " + warning);
     else
-      app.say("Warning: " + warning);
+      warn_in_output(app, warning);
   }
   const auto consequence = goal.standby ? ": it accepts no writes then" : "";
   const auto question = fmt::format(

@@ -44,7 +44,7 @@ Exit end_upgrade(App& app, const VerbOptions& options) {
                                  record.rolls_back() ? "rollback" : "upgrade",
                                  cluster.name(),
                                  record.rolls_back() ? record.from : record.to)))
-      throw Stop(Exit::error, "Nothing was changed: the upgrade goes on");
+      throw Stop(Exit::error, Reason::cancelled, "Nothing was changed: the upgrade goes on");
     view = cluster.load().view;
     const auto now = require_upgrade(cluster, view);
     if (now.id != record.id || (!may_lose && upgrade::waits_for_operator(now, view)))
@@ -84,7 +84,7 @@ Exit make_upgrade_final(App& app, const VerbOptions& options) {
                                "backup leads back to PostgreSQL {}",
                                record.kept.str(),
                                record.from)))
-    throw Stop(Exit::error, "Nothing was changed");
+    throw Stop(Exit::error, Reason::cancelled, "Nothing was changed");
 
   const InterruptNotice notice(request_goes_on, app.compat());
   return app.tell(finalize_upgrade(cluster));
@@ -107,6 +107,9 @@ Exit upgrade_cluster(App& app, const VerbOptions& options) {
     const InterruptNotice notice(upgrade_goes_on, app.compat());
     auto report = upgrade.run(view, only_check);
     app.tell(report);
+    const auto problems = problems_of(report.record);
+    app.result().set("problems", json::Array(problems.begin(), problems.end()));
+    for (const auto& note : notes_of(report.record)) app.result().add_note(note);
     return report;
   };
   if (options.check) return run(true).code;
@@ -120,7 +123,7 @@ Exit upgrade_cluster(App& app, const VerbOptions& options) {
             to,
             options.keep.empty() ? "only a backup leads back"
                                  : options.keep + " is no replica until you finalize the upgrade")))
-      throw Stop(Exit::error, "Aborted upgrade");
+      throw Stop(Exit::error, Reason::cancelled, "Aborted upgrade");
   }
   return run(false).code;
 }

@@ -1,5 +1,6 @@
 // The command `why`: prints the decisions of all nodes in one list, ordered by time.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <ctime>
@@ -81,6 +82,9 @@ Exit why(App& app, const VerbOptions& options) {
   const auto since = since_of(app, options);
   auto [story, present, silent] = ask_why(cluster, members);
   keep_newest(story, since, options.lines);
+
+  if (options.format == Format::json && !app.compat() && silent.size() == members.size())
+    throw Stop(Exit::error, Reason::member_unavailable, fmt::format("{}", fmt::join(silent, "\n")));
 
   json::Value list = json::Value::array();
   for (const auto& decision : story) list.push(as_json(decision));

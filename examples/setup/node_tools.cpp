@@ -19,8 +19,30 @@
 namespace setup {
 namespace {
 
-std::optional<Array> rows_of(const Words& command, std::string& problem) {
-  const auto rows = json_of(command, problem);
+Value json_in(const std::string& output) {
+  // Notes on standard error stand before and after the JSON.
+  std::istringstream lines(output);
+  std::string text;
+  for (std::string line; std::getline(lines, line);) {
+    if (line.starts_with('[') || line.starts_with('{')) text.clear();
+    text += line;
+    const auto value = spilo::json::parse(text);
+    if (value && (value->is_array() || value->is_object())) return *value;
+  }
+  return {};
+}
+
+// `unknown`: the result if spiloctl reports that the store has no such cluster.
+Value answer_of(const Words& command, std::string& problem, const Value& unknown = {}) {
+  const auto outcome = run_as_postgres(command);
+  auto value = json_in(outcome.output);
+  const bool is_failure = !outcome.ok() && value.is_object();
+  if (!value.is_null() && !is_failure) return value;
+  problem = value.get_string("message", outcome.words());
+  return value.get_string("reason") == "no_cluster" ? unknown : Value();
+}
+
+std::optional<Array> rows_in(const Value& rows) {
   if (!rows.is_array()) return {};
   return *rows.as_array();
 }
@@ -45,27 +67,15 @@ appliance::Outcome run_as_postgres(const Words& command, std::string_view input)
 }
 
 Value json_of(const Words& command, std::string& problem) {
-  const auto outcome = run_as_postgres(command);
-  // Notes on standard error stand before and after the JSON.
-  std::istringstream lines(outcome.output);
-  std::string text;
-  for (std::string line; std::getline(lines, line);) {
-    if (line.starts_with('[') || line.starts_with('{')) text.clear();
-    text += line;
-    const auto value = spilo::json::parse(text);
-    if (value && (value->is_array() || value->is_object())) return *value;
-  }
-
-  problem = outcome.words();
-  return {};
+  return answer_of(command, problem);
 }
 
 std::optional<Array> listed_members(const std::string& file, std::string& problem) {
-  return rows_of({"spiloctl", "-c", file, "list", "-f", "json"}, problem);
+  return rows_in(answer_of({"spiloctl", "-c", file, "list", "-f", "json"}, problem, Array{}));
 }
 
 std::optional<Array> listed_backups(const std::string& file, std::string& problem) {
-  return rows_of({"spilo-backup", "-c", file, "list", "--json"}, problem);
+  return rows_in(answer_of({"spilo-backup", "-c", file, "list", "--json"}, problem));
 }
 
 bool is_member_at(const Value& row, const std::string& address) {

@@ -13,7 +13,7 @@ appliance::Outcome run_as_postgres(const Words& command, std::string_view input 
 Value json_of(const Words& command, std::string& problem);
 
 // Return the rows of `spiloctl list` and of `spilo-backup list`. They set `problem`, and return
-// nothing, if the command fails.
+// nothing, if the command fails. A cluster that does not exist has no rows.
 std::optional<Array> listed_members(const std::string& file, std::string& problem);
 std::optional<Array> listed_backups(const std::string& file, std::string& problem);
 bool is_member_at(const Value& row, const std::string& address);

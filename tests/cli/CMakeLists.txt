@@ -25,6 +25,9 @@ if(SPILO_BUILD_PROGRAMS)
   set_tests_properties(lock_sqlite lock_etcd ${further_locks} PROPERTIES LABELS slow TIMEOUT 900 COST 40)
   spilo_long(${further_locks})
 
+  add_test(NAME cli_scripts COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/scripts_test.sh $<TARGET_FILE_DIR:spilod>)
+  set_tests_properties(cli_scripts PROPERTIES LABELS slow TIMEOUT 900 COST 25)
+
   # The test examples_embedding does the same on etcd.
   foreach(store sqlite consul zookeeper)
     add_test(NAME client_cluster_${store} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/client_cluster.sh $<TARGET_FILE_DIR:spilod> ${store})

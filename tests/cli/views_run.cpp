@@ -52,12 +52,17 @@ TEST_CASE("history, show-config, dsn and version") {
   CHECK(world.ctl({"version"}).out.starts_with("spiloctl version "));
 }
 
-TEST_CASE("a cluster without reports of nodes is shown as empty, and is not changed") {
+TEST_CASE("a cluster without reports of nodes is unknown, and is not changed") {
   CliWorld world;
-  const auto shown = world.ctl({"list", "other"});
+  for (const char* verb : {"list", "topology"}) {
+    const auto unknown = world.ctl({verb, "other"});
+    CHECK(unknown.code == 1);
+    CHECK(unknown.out.empty());
+    CHECK(has(unknown.err, "has no cluster other"));
+  }
+  const auto shown = world.ctl({"--compat", "list", "other"});
   CHECK(shown.code == 0);
   CHECK(shown.out.starts_with("+ Cluster: other (uninitialized) "));
-  CHECK(has(shown.err, "No node of cluster other has reported"));
   for (const auto& verb : std::vector<std::vector<std::string>>{{"switchover", "--force"},
                                                                 {"failover", "--force"},
                                                                 {"restart", "--force"},
@@ -79,6 +84,11 @@ TEST_CASE("a cluster without reports of nodes is shown as empty, and is not chan
   }
   CHECK_FALSE(world.get("failover").has_value());
   CHECK_FALSE(world.get("config").has_value());
+
+  world.put("initialize", "7");
+  const auto stopped = world.ctl({"list"});
+  CHECK(stopped.code == 0);
+  CHECK(has(stopped.err, "No node of cluster demo has reported"));
 }
 
 TEST_CASE("wrong arguments exit with 2 and are named") {
