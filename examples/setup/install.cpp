@@ -141,7 +141,7 @@ bool await_services(const Bundle& bundle, const EtcdMembership& etcd, std::chron
 
 }  // namespace
 
-bool install(const InstallOptions& options, bool dry_run) {
+Installed install(const InstallOptions& options, bool dry_run) {
   const bool is_live = options.root.empty();
   const Installation installation(options);
   const auto& files = installation.files;
@@ -163,11 +163,14 @@ bool install(const InstallOptions& options, bool dry_run) {
   print_plan(options.root, files);
   etcd.print_plan();
   for (const auto& step : steps) fmt::print("{:<8}{}\n", step.verb, step.unit);
-  if (files.writes.empty() && files.deletions.empty() && !etcd.has_work() && steps.empty())
-    fmt::print("Nothing to change.\n");
+  const bool is_current =
+      files.writes.empty() && files.deletions.empty() && !etcd.has_work() && steps.empty();
+  if (is_current) fmt::print("Nothing to change.\n");
   if (dry_run) {
     fmt::print("This was a dry run: nothing was changed.\n");
-    return true;
+    // A changed list of machines shows only in the record.
+    return is_current && installation.last == installation.next ? Installed::done
+                                                                : Installed::outdated;
   }
 
   if (is_live) end_default_strict_mode(installation);
@@ -178,12 +181,12 @@ bool install(const InstallOptions& options, bool dry_run) {
   etcd.complete();
   if (is_live && installation.bundle.machine.etcd) print_etcd_restart();
 
-  if (!is_live) return true;
+  if (!is_live) return Installed::done;
   if (options.wait_seconds > 0 &&
       !await_services(installation.bundle, etcd, std::chrono::seconds(options.wait_seconds)))
-    return false;
+    return Installed::not_ready;
   if (installation.last) complete_rotation(installation.bundle);
-  return true;
+  return Installed::done;
 }
 
 }  // namespace setup

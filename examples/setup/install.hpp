@@ -13,7 +13,12 @@ struct InstallOptions {
   bool allow_old_etcd = false;
 };
 
-// Returns false if the services were started, but were not ready in time.
-bool install(const InstallOptions& options, bool dry_run);
+enum class Installed {
+  done,
+  not_ready,  // the services were started, but were not ready in time
+  outdated,   // a dry run has found changes
+};
+
+Installed install(const InstallOptions& options, bool dry_run);
 
 }  // namespace setup

@@ -14,9 +14,11 @@ namespace {
 using namespace setup;
 
 constexpr int not_ready_status = 3;
+constexpr int outdated_status = 4;
 
 struct Arguments {
   bool dry_run = false;
+  bool check = false;
   std::string directory;
   Cluster cluster;  // its name, and the values of the options
   Words machines;
@@ -159,6 +161,8 @@ void describe(CLI::App& app, Arguments& arguments) {
   auto& install = command("install", "Install a bundle on this machine, and start its services");
   describe_install(install, arguments.install);
   describe_root(install, arguments.install, "Only write the files, below this directory");
+  install.add_flag(
+      "--check", arguments.check, "Like --dry-run, with exit code 4 if there are changes");
 
   auto& add = change("add", "Add machines");
   describe_machines(add, arguments);
@@ -213,7 +217,8 @@ void describe(CLI::App& app, Arguments& arguments) {
       "  0  done\n"
       "  1  refused or failed, and the output says why\n"
       "  2  wrong arguments\n"
-      "  3  installed, but a service is not ready yet");
+      "  3  installed, but a service is not ready yet\n"
+      "  4  `install --check` has found changes");
 }
 
 std::vector<Machine> given_machines(const Arguments& arguments) {
@@ -270,8 +275,11 @@ int perform(const CLI::App& command, const Arguments& arguments) {
   const auto& name = command.get_name();
   if (name == "recover")
     return recover(arguments.install, arguments.recovery, arguments.dry_run) ? 0 : not_ready_status;
-  if (name == "install")
-    return install(arguments.install, arguments.dry_run) ? 0 : not_ready_status;
+  if (name == "install") {
+    const auto outcome = install(arguments.install, arguments.dry_run || arguments.check);
+    if (outcome == Installed::not_ready) return not_ready_status;
+    return outcome == Installed::outdated && arguments.check ? outdated_status : 0;
+  }
   if (name == "reboot") {
     reboot_machine(arguments.reboot, arguments.dry_run);
     return 0;

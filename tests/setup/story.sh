@@ -22,6 +22,7 @@ source "$top/tests/setup/steps.sh"
 source "$top/tests/setup/recovery.sh"
 source "$top/tests/setup/application.sh"
 source "$top/tests/setup/routine.sh"
+source "$top/tests/setup/ansible.sh"
 shift
 
 export PATH=$bin:$PATH:/usr/sbin

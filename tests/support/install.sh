@@ -19,7 +19,7 @@ full_packages=(clang-22 libclang-rt-22-dev clang-tidy-22 clang-format-22 shellch
 # Only for tests with the label `long`.
 long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java libhikaricp-java python3-psycopg nodejs keepalived
   golang-github-lib-pq-dev python3-asyncpg python3-django python3-sqlalchemy rpm rpmlint valgrind
-  slapd)
+  slapd ansible-core python3-apt)
 
 is_installed() {
   case "$1" in
