@@ -28,6 +28,8 @@ CALLS: dict[str, tuple[Any, ...]] = {
     **dict.fromkeys(["rollback_upgrade", "finalize_upgrade"], ()),
     **dict.fromkeys(["check_upgrade", "upgrade"], (18,)),
     **dict.fromkeys(["events", "sessions"], ()),
+    **dict.fromkeys(["wait", "plan_switchover", "plan_rolling_restart"], ()),
+    **dict.fromkeys(["plan_failover", "plan_restart"], ("n1",)),
     "remove_member": ("n3",),
     "schedule_switchover": (LATER,),
     "schedule_restart": (LATER, "n1"),
