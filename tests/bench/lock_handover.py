@@ -44,21 +44,25 @@ def await_watchers(address: str, least: int) -> None:
 def hand_overs(lock: list[str], contenders: int, address: str, times: Path) -> list[float]:
     """A first holder keeps the lock until all contenders wait, so that no start disturbs a job."""
     times.write_text("")
+    closed = times.with_name("closed")
+    closed.touch()
     gate = subprocess.Popen(
-        [*lock, "sh", "-c", f'echo; until [ -e "{times}.go" ]; do sleep 0.1; done'],
+        [*lock, "sh", "-c", f'echo; while [ -e "{closed}" ]; do sleep 0.1; done'],
         stdout=subprocess.PIPE,
         env=ENVIRONMENT,
     )
     assert gate.stdout and gate.stdout.readline()
     job = ["bash", "-c", JOB, str(times), os.environ.get("JOB_SECONDS", "0.1")]
     others = [subprocess.Popen([*lock, *job], env=ENVIRONMENT) for _ in range(contenders)]
-    await_watchers(address, contenders)
+    try:
+        await_watchers(address, contenders)
+        closed.unlink()
+        if any(one.wait() for one in (gate, *others)):
+            sys.exit(f"{lock[0]} has failed")
+    finally:
+        for one in (gate, *others):
+            one.kill()
 
-    go = Path(f"{times}.go")
-    go.touch()
-    if any([one.wait() for one in (gate, *others)]):
-        sys.exit(f"{lock[0]} has failed")
-    go.unlink()
     stamps = [float(line) for line in times.read_text().split()]
     return [1000 * (start - end) for end, start in zip(stamps[1::2], stamps[2::2])]
 
