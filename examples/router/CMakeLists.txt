@@ -6,20 +6,22 @@ target_link_libraries(spilo_router_core PUBLIC fmt::fmt PRIVATE spilo::config sp
 add_library(spilo_router_protocol STATIC proxy/admission.cpp proxy/conversation.cpp proxy/hints.cpp proxy/login.cpp proxy/lost_statement.cpp
   proxy/balancer.cpp proxy/password_attempts.cpp proxy/slow_refusals.cpp
   proxy/plan.cpp proxy/secrets.cpp proxy/sql.cpp proxy/state.cpp proxy/verdict.cpp proxy/wire.cpp
-  proxy/replay.cpp proxy/transcript.cpp)
+  proxy/freshness.cpp proxy/replay.cpp proxy/transcript.cpp)
 target_link_libraries(spilo_router_protocol PUBLIC spilo_router_core PRIVATE spilo::core OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_library(spilo_router_proxy STATIC proxy/arrival.cpp proxy/cancel.cpp proxy/dial.cpp proxy/farewell.cpp proxy/move.cpp proxy/proxy.cpp
   proxy/relay.cpp proxy/replaying.cpp proxy/scheduler.cpp proxy/stream.cpp proxy/tls.cpp proxy_pilot.cpp sockets.cpp
   proxy/loss.cpp proxy/passage.cpp proxy/room.cpp proxy/spares.cpp proxy/trial.cpp client_list.cpp proxy/crew.cpp)
+target_sources(spilo_router_proxy PRIVATE proxy/fresh_read.cpp proxy/gauge.cpp proxy/positions.cpp session.cpp)
+target_link_libraries(spilo_router_proxy PRIVATE spilo::config PostgreSQL::PostgreSQL)
 target_link_libraries(spilo_router_proxy PUBLIC spilo_router_protocol OpenSSL::SSL Threads::Threads PRIVATE spilo::core Boost::headers spilo_warnings spilo_sanitizers)
 # Each byte of each client passes this code, so a build for size compiles it for speed.
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_CXX_FLAGS_RELEASE MATCHES "-Os")
   target_compile_options(spilo_router_protocol PRIVATE -O2 -fno-semantic-interposition)
   target_compile_options(spilo_router_proxy PRIVATE -O2 -fno-semantic-interposition)
 endif()
-add_executable(spilo_router journal.cpp link.cpp members.cpp node_watch.cpp pooler/console.cpp pooler/pooler.cpp session.cpp
+add_executable(spilo_router journal.cpp leaderless.cpp link.cpp members.cpp node_watch.cpp pooler/console.cpp pooler/pooler.cpp
   status_server.cpp watchdog.cpp worker.cpp main.cpp)
 set_target_properties(spilo_router PROPERTIES OUTPUT_NAME spilo-router)
-target_link_libraries(spilo_router PRIVATE spilo_router_proxy spilo::client spilo::net spilo::open_store PostgreSQL::PostgreSQL yaml-cpp CLI11::CLI11
+target_link_libraries(spilo_router PRIVATE spilo_router_proxy spilo::client spilo_control spilo::net spilo::open_store PostgreSQL::PostgreSQL yaml-cpp CLI11::CLI11
   spilo_examples_memory spilo_warnings spilo_sanitizers)
 spilo_install_unit(spilo-router@.service)

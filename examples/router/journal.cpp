@@ -1,21 +1,34 @@
 #include "journal.hpp"
 
+#include <span>
+
 namespace router {
 namespace {
 
 class MetricsText {
  public:
-  void begin(std::string_view name, std::string_view help) {
+  void begin(std::string_view name, std::string_view help, const char* type = "gauge") {
     name_ = fmt::format("spilo_router_{}", name);
     text += fmt::format("# HELP {0} {1}\n# TYPE {0} {2}\n",
                         name_,
                         help,
-                        name.ends_with("_total") ? "counter" : "gauge");
+                        name.ends_with("_total") ? "counter" : type);
   }
   // The plus turns a bool into a number.
   void add(auto value) { text += fmt::format("{} {}\n", name_, +value); }
   void add(std::string_view label, std::string_view which, auto value) {
     text += fmt::format("{}{{{}=\"{}\"}} {}\n", name_, label, which, +value);
+  }
+
+  // `counts` has one entry for each bound, and one for the rest.
+  void add_histogram(std::span<const double> bounds, std::span<const long> counts, double sum) {
+    long total = 0;
+    for (std::size_t at = 0; at < counts.size(); ++at)
+      text += fmt::format("{}_bucket{{le=\"{}\"}} {}\n",
+                          name_,
+                          at < bounds.size() ? fmt::format("{}", bounds[at]) : "+Inf",
+                          total += counts[at]);
+    text += fmt::format("{0}_sum {1}\n{0}_count {2}\n", name_, sum, total);
   }
 
   std::string text;
@@ -124,6 +137,19 @@ std::string Journal::metrics(std::vector<Pooler>& poolers,
   for (const auto& server : routes_.write.servers) out.add("server", describe({server}), 1);
   out.begin("read_target", "1 for each server of the read ports.");
   for (const auto& server : routes_.read.servers) out.add("server", describe({server}), 1);
+
+  const auto& reads = counts.reads;
+  out.begin("read_late", "1 if the replica is too late for fresh reads.");
+  for (const auto& [member, seen] : servers_)
+    out.add("server", describe({member.endpoint}), reads.late.contains(member.endpoint));
+  out.begin("reads_total", "Requests on the session read port that can take a snapshot.");
+  for (const auto& [member, seen] : servers_) {
+    const auto found = reads.by_server.find(member.endpoint);
+    out.add(
+        "server", describe({member.endpoint}), found == reads.by_server.end() ? 0 : found->second);
+  }
+  out.begin("read_wait_seconds", "How long such requests waited for a fresh server.", "histogram");
+  out.add_histogram(reads.bounds, reads.waits, reads.seconds);
 
   out.begin("pgbouncer_up", "1 if the PgBouncer of the port runs; always 1 for a session port.");
   for (const auto& [service, port] : counts.ports) out.add("port", name_of(service), 1);

@@ -636,7 +636,9 @@ void Link::expect_promotion(bool expects) {
 
 Link::Report Link::report() const {
   const std::lock_guard lock(shared_->mutex);
-  return shared_->report;
+  auto report = shared_->report;
+  report.timeline = shared_->orders.member.timeline;
+  return report;
 }
 
 void Link::confirm(const proxy::Progress::Drain& drain) {

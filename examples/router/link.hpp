@@ -25,6 +25,7 @@ class Link {
     long shortages = 0;  // counts the observations with fewer free ones than reserve()
     long reserve() const { return std::clamp(connection_limit / 10, 1L, 16L); }
     std::string start;                    // of the server that has reached seen.position
+    std::uint32_t timeline = 0;           // as the member has it
     int hold = 0;                         // counts the holds
     std::shared_ptr<const Roles> logins;  // only from the leader
     std::string router_key;               // see Upstream

@@ -93,7 +93,8 @@ int run(const Arguments& arguments) {
     settings = std::move(next);
   };
   const auto work = [&](const router::Listeners& listeners) {
-    router::run_worker(client, settings, listeners, reload);
+    router::run_worker(
+        client, {arguments.file, arguments.url, arguments.scope}, settings, listeners, reload);
   };
   return router::run_watched(settings, arguments.command, work, reload);
 }

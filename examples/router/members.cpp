@@ -51,8 +51,10 @@ void Members::update(const spilo::Expected<spilo::Client::State>& state) {
   std::map<Endpoint, Member> by_address;
   for (const auto& listed : state->members) {
     if (!has_address(listed)) continue;
-    const Member member{
-        .endpoint = {listed.host, listed.port}, .part = part_of(listed), .zone = listed.site};
+    const Member member{.endpoint = {listed.host, listed.port},
+                        .part = part_of(listed),
+                        .zone = listed.site,
+                        .timeline = static_cast<std::uint32_t>(listed.timeline)};
     auto& kept = by_address[member.endpoint];
     if (member.part >= kept.part) kept = member;
   }

@@ -9,6 +9,7 @@
 #include <mutex>
 #include <thread>
 
+#include "leaderless.hpp"
 #include "net/http.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/runtime/system_clock.hpp"
@@ -33,6 +34,7 @@ Client::Member listed_member(const spilo::json::Value& row) {
   member.state = row.get_string("state");
   member.host = row.get_string("host");
   member.port = static_cast<int>(row.get_int("port").value_or(0));
+  member.timeline = row.get_int("timeline").value_or(0);
   member.api_url = row.get_string("api_url");
   member.site = row.get_string("site");
   if (const auto* tags = row.find("tags"); tags != nullptr && tags->is_object())
@@ -41,7 +43,12 @@ Client::Member listed_member(const spilo::json::Value& row) {
   return member;
 }
 
-Client::State listed_state(const spilo::net::HttpResponse& answer, const std::string& scope) {
+struct Listing {
+  Client::State state;
+  std::optional<proxy::Leaderless> leaderless;
+};
+
+Listing listing_in(const spilo::net::HttpResponse& answer, const std::string& scope, Time asked) {
   if (!answer.ok()) fail("GET /cluster has the status {}", answer.status());
   const auto document = spilo::json::parse(answer.body());
   const auto* members = document ? document->find("members") : nullptr;
@@ -53,7 +60,7 @@ Client::State listed_state(const spilo::net::HttpResponse& answer, const std::st
 
   Client::State state;
   for (const auto& row : *members->as_array()) state.members.push_back(listed_member(row));
-  return state;
+  return {std::move(state), leaderless_in(document->find("leaderless"), asked)};
 }
 
 }  // namespace
@@ -71,6 +78,7 @@ struct NodeWatch::Shared {
 
   std::vector<std::string> listed;  // the URLs in the last answer
   std::optional<Client::State> news;
+  std::optional<proxy::Leaderless> leaderless;
   Time answered = clock_now();
   std::set<std::string> configured;  // origins
   Time configured_answered{};
@@ -111,10 +119,10 @@ class NodeWatch::Asker {
     const auto tls = shared_->tls;
     lock.unlock();
     sent_ = clock_now();
-    std::optional<Client::State> state;
+    std::optional<Listing> listing;
     std::string problem;
     try {
-      state = listed_state(request(tls), scope);
+      listing = listing_in(request(tls), scope, sent_);
     } catch (const std::exception& error) {
       problem = error.what();
     }
@@ -123,7 +131,7 @@ class NodeWatch::Asker {
     shared_->problems[origin_] = problem;
     // An agent reads the store for each request. So only a request that was sent after the last
     // answer is sure to show no older state, which could lead back to a former primary.
-    if (!state || sent_ < shared_->answered || shared_->closed) return;
+    if (!listing || sent_ < shared_->answered || shared_->closed) return;
     shared_->answered = clock_now();
     // A Pod of another cluster with this name can get the address of a member. Its list would keep
     // that address in use for ever, so the configured nodes have the last word.
@@ -131,9 +139,10 @@ class NodeWatch::Asker {
     if (shared_->configured.contains(origin_) ||
         shared_->answered - shared_->configured_answered > nodes_lost_after) {
       shared_->listed.clear();
-      for (const auto& member : state->members) shared_->listed.push_back(member.api_url);
+      for (const auto& member : listing->state.members) shared_->listed.push_back(member.api_url);
     }
-    shared_->news = std::move(state);
+    shared_->news = std::move(listing->state);
+    shared_->leaderless = std::move(listing->leaderless);
     shared_->on_answer();
   }
 
@@ -200,6 +209,11 @@ void NodeWatch::follow(const Settings& settings, bool urgent) {
   for (const auto& origin : wanted)
     if (shared_->asked.insert(origin).second)
       std::thread([shared = shared_, origin] { Asker(shared, origin).run(); }).detach();
+}
+
+std::optional<proxy::Leaderless> NodeWatch::leaderless() const {
+  const std::lock_guard lock(shared_->mutex);
+  return shared_->leaderless;
 }
 
 std::optional<spilo::Expected<Client::State>> NodeWatch::take_news() {

@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 
+#include "proxy/plan.hpp"
 #include "settings.hpp"
 #include "spilo/client.hpp"
 
@@ -25,6 +26,8 @@ class NodeWatch {
   void follow(const Settings& settings, bool urgent);
   // The newest answer since the last call, or the reason why none has come for some seconds.
   std::optional<spilo::Expected<spilo::Client::State>> take_news();
+  // What the newest answer says about reads without a leader.
+  std::optional<proxy::Leaderless> leaderless() const;
 
  private:
   struct Shared;

@@ -14,6 +14,7 @@ proxy::Upstream upstream_of(const Link::Report& report, bool alive) {
                          .alive = alive,
                          .start = report.start,
                          .position = static_cast<std::uint64_t>(report.seen.position),
+                         .timeline = report.timeline,
                          .free = report.free_connections,
                          .used = report.connection_limit - report.free_connections,
                          .reserve = report.reserve(),
@@ -61,6 +62,10 @@ void ProxyPilot::follow(const Routes& routes,
   plan_.needs_certificate = !settings_.cafile.empty();
   plan_.load_balancers = settings_.load_balancers;
   plan_.logs_logins = settings_.log_logins;
+  plan_.account = settings_.account;
+  plan_.max_staleness = settings_.policy.max_staleness;
+  plan_.wait_for_leader = settings_.policy.failover_timeout;
+  plan_.wait_for_replay = std::min(settings_.policy.max_lag_time, plan_.wait_for_leader);
   plan_.max_clients = settings_.max_clients;
   plan_.pool_size = settings_.session_pool_size;
   proxy_.follow(plan_);

@@ -19,6 +19,10 @@ class ProxyPilot {
               const Reports& reports,
               const Endpoints& alive,
               std::shared_ptr<const Roles> logins);
+  // Applies to the next follow().
+  void note_leaderless(std::optional<proxy::Leaderless> basis) {
+    plan_.leaderless = std::move(basis);
+  }
   // Applies to later connections. Logs a failure, and keeps the earlier files then.
   void use_tls_files(const Values& files);
 

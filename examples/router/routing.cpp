@@ -16,6 +16,11 @@ bool is_ready(const Server& leader) {
          (leader.seen.status == standby && leader.member.part == Member::Part::standby_leader);
 }
 
+bool is_primary(const Server& server) {
+  using enum Observation::Status;
+  return server.seen.status == primary || server.seen.status == resuming;
+}
+
 // PgBouncer takes several hosts, but only one port. Returns the largest group that it can use, and
 // among equal groups the one in use.
 Endpoints best_group(const Endpoints& candidates, const Endpoints& in_use, bool several) {
@@ -48,10 +53,8 @@ std::vector<Member> keep_departed(const std::vector<Member>& before, std::vector
 }
 
 bool expects_other_leader(const Routes& routes, const std::vector<Server>& servers) {
-  using enum Observation::Status;
   return routes.write.paused() || std::ranges::any_of(servers, [](const Server& server) {
-           return !server.member.leads() &&
-                  (server.seen.status == primary || server.seen.status == resuming);
+           return !server.member.leads() && is_primary(server);
          });
 }
 
@@ -63,16 +66,27 @@ Routes Routing::decide(const std::vector<Server>& servers, const Policy& policy,
 
   Endpoints local;
   Endpoints others;
+  Endpoints lagging;
   for (const auto& server : servers) {
     const bool is_local = !policy.zone.empty() && server.member.zone == policy.zone;
     if (can_read(server, leader, policy, now))
       (is_local ? local : others).insert(server.member.endpoint);
+    else if (server.member.part == Member::Part::reader &&
+             server.seen.status == Observation::Status::standby)
+      lagging.insert(server.member.endpoint);
   }
   readers_ = best_group(local.empty() ? others : local, readers_, policy.several_readers);
-  reserve_ = local.empty() ? Endpoints() : others;
+  reserve_ = std::move(others);
+  reserve_.merge(local);
+  std::erase_if(reserve_, [&](const Endpoint& server) { return readers_.contains(server); });
 
-  if (readers_.empty()) return {write_, write_};
-  return {write_, {readers_, Phase::serving}};
+  return {.write = write_,
+          .read = readers_.empty() ? write_ : Route{readers_, Phase::serving},
+          .spare = reserve_,
+          .lagging = std::move(lagging),
+          .is_standby_cluster = leader != nullptr &&
+                                leader->member.part == Member::Part::standby_leader &&
+                                std::ranges::none_of(servers, is_primary)};
 }
 
 Time Routing::deadline() const {

@@ -27,9 +27,10 @@ using Endpoints = std::set<Endpoint>;
 struct Member {
   enum class Part { none, reader, leader, standby_leader, departed };
   Endpoint endpoint;
-  Part part = Part::none;  // a reader streams, and has no tag `noloadbalance`
-  bool lost_lock = false;  // it counts as the leader only because no other member leads
-  std::string zone = {};   // empty: none
+  Part part = Part::none;      // a reader streams, and has no tag `noloadbalance`
+  bool lost_lock = false;      // it counts as the leader only because no other member leads
+  std::string zone = {};       // empty: none
+  std::uint32_t timeline = 0;  // 0: unknown
 
   bool leads() const { return part == Part::leader || part == Part::standby_leader; }
   bool operator==(const Member&) const = default;
@@ -54,12 +55,15 @@ struct Server {
   Observation seen;
 };
 
+inline constexpr std::chrono::seconds longest_staleness = std::chrono::days(365);
+
 struct Policy {
   Duration failover_timeout{};
   std::int64_t max_lag = 0;
   bool several_readers = true;
   std::string zone = {};  // the router's own, whose replicas go first; empty: none
   Duration max_lag_time = Duration::max();
+  Duration max_staleness{};  // Duration::max(): unlimited
 };
 
 enum class Phase {
@@ -81,6 +85,9 @@ struct Route {
 struct Routes {
   Route write;
   Route read;
+  Endpoints spare = {};    // could serve reads, but are in another zone or have another port
+  Endpoints lagging = {};  // would serve reads, but exceed a limit of the lag
+  bool is_standby_cluster = false;
   bool operator==(const Routes&) const = default;
 };
 
@@ -110,7 +117,7 @@ class Routing {
   Route write_;
   std::optional<Time> paused_since_;
   Endpoints readers_;
-  Endpoints reserve_;  // could serve reads, but the router's own zone has a replica
+  Endpoints reserve_;  // see Routes::spare
   // Positions of the leader, each with the time at which it was first seen. Both rise.
   std::deque<std::pair<std::int64_t, Time>> positions_;
 };

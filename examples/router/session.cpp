@@ -13,13 +13,14 @@ constexpr Duration overdue_after = std::chrono::seconds(3);
 constexpr Duration lost_after = std::chrono::seconds(7);
 
 // The search_path overrides that of the role and the database, so each name in the statements of this
-// session means that of pg_catalog. With the keepalives, the server frees the lock of a router whose machine has died. With the
-// timeout, a locked catalog does not look like a silent server. Clients wait for the router's one
-// write, so that commit waits for nothing.
+// session means that of pg_catalog. With the keepalives, the server frees the lock of a router whose machine has died.
 constexpr const char* session_options =
-    "-c search_path=pg_catalog -c lock_timeout=200 -c tcp_keepalives_idle=5 "
-    "-c tcp_keepalives_interval=1 -c tcp_keepalives_count=5 -c tcp_user_timeout=10000 "
-    "-c spilo.internal=on -c synchronous_commit=off -c default_transaction_read_only=off";
+    "-c search_path=pg_catalog -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=1 "
+    "-c tcp_keepalives_count=5 -c tcp_user_timeout=10000 -c default_transaction_read_only=off ";
+// With the timeout, a locked catalog does not look like a silent server. Clients wait for the router's
+// one write, so that commit waits for nothing.
+constexpr const char* link_options =
+    "-c lock_timeout=200 -c spilo.internal=on -c synchronous_commit=off";
 
 }  // namespace
 
@@ -38,29 +39,39 @@ void Session::show_rotation(const Account& account) {
   rotation_ = label;
 }
 
-bool Session::log_in(const Endpoint& server, const Account& account, const std::string& password) {
-  const Values parameters = {{"host", server.host},
-                             {"port", std::to_string(server.port)},
-                             {"dbname", "spilo_router"},
-                             {"user", account.username},
-                             {"password", password},
-                             {"sslmode", account.sslmode},
-                             {"sslrootcert", account.sslrootcert},
-                             {"sslcert", account.sslcert},
-                             {"sslkey", account.sslkey},
-                             {"gssencmode", "disable"},
-                             {"target_session_attrs", "any"},
-                             {"application_name", "spilo-router"},
-                             {"options", session_options}};
+PGconn* begin_login(const Endpoint& server,
+                    const Account& account,
+                    const std::string& password,
+                    Values further) {
+  further["options"].insert(0, session_options);
+  further.insert({{"host", server.host},
+                  {"port", std::to_string(server.port)},
+                  {"dbname", "spilo_router"},
+                  {"user", account.username},
+                  {"password", password},
+                  {"sslmode", account.sslmode},
+                  {"sslrootcert", account.sslrootcert},
+                  {"sslcert", account.sslcert},
+                  {"sslkey", account.sslkey},
+                  {"gssencmode", "disable"},
+                  {"target_session_attrs", "any"}});
   std::vector<const char*> names, values;
-  for (const auto& [name, value] : parameters) {
+  for (const auto& [name, value] : further) {
     names.push_back(name.c_str());
     values.push_back(value.c_str());
   }
   names.push_back(nullptr);
 
-  connection_.reset(PQconnectStartParams(names.data(), values.data(), 0));
-  PQsetNoticeProcessor(connection_.get(), [](void*, const char*) {}, nullptr);
+  auto* connection = PQconnectStartParams(names.data(), values.data(), 0);
+  PQsetNoticeProcessor(connection, [](void*, const char*) {}, nullptr);
+  return connection;
+}
+
+bool Session::log_in(const Endpoint& server, const Account& account, const std::string& password) {
+  connection_.reset(begin_login(server,
+                                account,
+                                password,
+                                {{"application_name", "spilo-router"}, {"options", link_options}}));
   for (auto next = PGRES_POLLING_WRITING; next != PGRES_POLLING_OK;
        next = PQconnectPoll(connection_.get())) {
     if (next == PGRES_POLLING_FAILED || PQstatus(connection_.get()) == CONNECTION_BAD) return false;

@@ -11,6 +11,13 @@
 
 namespace router {
 
+// Begins a login to the database spilo_router. `further` has parameters of libpq; its `options` follow
+// those of each session of the router.
+PGconn* begin_login(const Endpoint& server,
+                    const Account& account,
+                    const std::string& password,
+                    Values further);
+
 class Session {
  public:
   using Table = std::vector<std::vector<std::string>>;

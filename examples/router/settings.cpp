@@ -50,6 +50,7 @@ constexpr Key router_keys[] = {
     {"max_clients", "10000", "client connections for each port"},
     {"max_lag", "16MB", "a replica that lacks more WAL gets no reads"},
     {"max_lag_time", "10", "seconds; a replica that is further behind gets no reads"},
+    {"max_staleness", "0", "seconds or `unlimited`; session_read_port may miss such commits"},
     {"failover_timeout", "60", "seconds for which clients wait for a primary"},
     {"shutdown_timeout", "10", "seconds for clients to leave after SIGTERM"},
     {"run_dir", "", "private directory; default: that of systemd, or in /tmp"},
@@ -444,6 +445,9 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
   settings.policy.failover_timeout = given.time("failover_timeout", 1s, 1h);
   settings.policy.max_lag = given.bytes("max_lag");
   settings.policy.max_lag_time = given.time("max_lag_time", 2s, 8760h);
+  settings.policy.max_staleness = given.text("max_staleness") == "unlimited"
+                                      ? Duration::max()
+                                      : given.time("max_staleness", 0s, longest_staleness);
   settings.policy.zone = top_level_text("site", documents, variables);
   if (const auto problem = spilo::zone_name_problem(settings.policy.zone); !problem.empty())
     fail("site (SPILO_SITE) {}", problem);

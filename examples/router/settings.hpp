@@ -33,6 +33,7 @@ struct Account {
   // false: the nodes list the members, and the role may read no password hashes
   bool has_store = true;
   std::string former_password = {};  // the role may still have it; empty: none
+  bool operator==(const Account&) const = default;
 };
 
 // The settings that a reload cannot change.

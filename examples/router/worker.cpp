@@ -32,6 +32,7 @@ constexpr Duration settled_after = std::chrono::seconds(3);
 class Worker {
  public:
   Worker(const std::optional<spilo::Client>& client,
+         const StoreSource& source,
          const Settings& settings,
          const Listeners& listeners,
          std::function<void()> reload)
@@ -42,7 +43,8 @@ class Worker {
         members_(settings.place.run_dir),
         status_(
             loop_, settings.place.status, [this](const std::string& path) { return answer(path); }),
-        proxy_(listeners, settings, {[this] { wake(); }, show_progress_of_proxy}) {
+        proxy_(listeners, settings, {[this] { wake(); }, show_progress_of_proxy}),
+        leaderless_(source, [this] { wake(); }) {
     for (const auto& [service, port] : settings.place.ports)
       if (is_pooled(service)) poolers_.emplace_back(service, settings, credentials_);
     end_unused_poolers(settings.place);
@@ -92,11 +94,14 @@ class Worker {
     }
 
     const auto routes = routing_.decide(servers, settings_.policy, now);
-    if (nodes_) nodes_->follow(settings_, expects_other_leader(routes, servers));
     const auto alive = alive_servers(reports, now);
+    proxy_.note_leaderless(nodes_ ? nodes_->leaderless() : leaderless_.last());
     proxy_.follow(routes, reports, alive, logins_);
     steer_poolers(routes, reports, alive);
     const auto progress = proxy_.progress();
+    const bool asks_store = progress.asks_store && lacks_leader();
+    if (nodes_) nodes_->follow(settings_, asks_store || expects_other_leader(routes, servers));
+    leaderless_.set_wanted(asks_store && !nodes_);
     confirm_holds(routes, reports, progress);
     // The agent looks for WORKING when it has the answer to its survey.
     resume_leader(routes, reports, progress);
@@ -119,6 +124,11 @@ class Worker {
     timer_.async_wait([this](boost::system::error_code cancelled) {
       if (!cancelled) wake();
     });
+  }
+
+  bool lacks_leader() const {
+    return std::ranges::none_of(
+        members_.all(), [](const Member& member) { return member.leads() && !member.lost_lock; });
   }
 
   // Returns the time at which it must be called again.
@@ -366,15 +376,17 @@ class Worker {
   std::map<Endpoint, Link> links_;
   std::optional<spilo::Client::Watch> watch_;
   std::optional<NodeWatch> nodes_;
+  LeaderlessWatch leaderless_;
 };
 
 }  // namespace
 
 void run_worker(const std::optional<spilo::Client>& client,
+                const StoreSource& source,
                 const Settings& settings,
                 const Listeners& listeners,
                 const std::function<void()>& reload) {
-  Worker(client, settings, listeners, reload).run();
+  Worker(client, source, settings, listeners, reload).run();
 }
 
 }  // namespace router

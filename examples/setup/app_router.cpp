@@ -33,6 +33,7 @@ Value app_router_document(const Cluster& cluster,
   for (const char* key : {"router.custom_parameters",
                           "router.max_lag",
                           "router.max_lag_time",
+                          "router.max_staleness",
                           "router.failover_timeout"})
     if (const auto* value = node.find_path(key)) merge_at(out, key, *value);
 

@@ -52,6 +52,7 @@ static void on_startup(void) {
   LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
   attach_confirmation();
   attach_lease();
+  attach_freshness();
   attach_rivals();
   attach_process_ids();
   attach_wal_senders();
@@ -62,6 +63,7 @@ static void on_startup(void) {
 // The gate comes first: the session must not report or count a message that the gate discards.
 static int on_message(char type, const char* body, size_t length) {
   if (!gate_admits(type, body, length) || !sequences_admit(type, body, length)) return 0;
+  if (session_reports == REPORTS_FOR_READS && type == 'Z') report_staleness();
   if (session_reports != 0 && !session_admits(type, body, length)) return 0;
   return send_message(type, body, length);
 }
@@ -110,6 +112,7 @@ static void run_utility(UTILITY_PARAMETERS) {
     PG_RE_THROW();
   }
   PG_END_TRY();
+  if (commits) note_two_phase_commit();
   commit_after_utility(commits);
 }
 
@@ -121,6 +124,7 @@ static void on_utility(UTILITY_PARAMETERS) {
     kind = session_before_utility(plan, text, context == PROCESS_UTILITY_TOPLEVEL);
   rivals_on_statement();
   gate_before_utility(plan->utilityStmt);
+  freshness_before_utility(plan->utilityStmt);
   if (!runs_gate_command(plan->utilityStmt) && !runs_slot_command(plan->utilityStmt))
     run_utility(UTILITY_ARGUMENTS);
   if (session_reports != 0) session_after_utility(plan, tag, kind, completion);
@@ -145,6 +149,7 @@ static void on_finish(QueryDesc* query) {
 // The steps that can refuse a commit come before the session writes its marker. The commit's step
 // comes last: from then on, a cancel request can't end a wait.
 static void on_transaction(XactEvent event, void* unused) {
+  freshness_on_transaction(event);
   rivals_on_transaction(event);
   sequences_on_transaction(event);
   gate_on_transaction(event);

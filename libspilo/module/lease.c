@@ -159,7 +159,7 @@ static const char* show_wait(void) {
   return text;
 }
 
-static void define_status(const char* name, const char* about, char** unused, GucShowHook show) {
+void define_status(const char* name, const char* about, char** unused, GucShowHook show) {
   const int flags = GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE | GUC_NO_SHOW_ALL;
   DefineCustomStringVariable(name, about, NULL, unused, "", PGC_INTERNAL, flags, NULL, NULL, show);
 }

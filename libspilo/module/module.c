@@ -37,6 +37,8 @@ void _PG_init(void) {
   client_rules_init();
   lease_init();
   gate_init();
+  freshness_init();
+  staleness_init();
   rivals_init();
   process_ids_init();
   slot_copy_init();

@@ -11,6 +11,7 @@
 #include "fmgr.h"
 #include "libpq/libpq.h"
 #include "storage/lock.h"
+#include "utils/guc.h"
 
 static inline bool ends_transaction(XactEvent event) {
   return event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE || event == XACT_EVENT_ABORT;
@@ -120,6 +121,29 @@ extern void note_confirmation(int64 time);
 // The standbys have confirmed WAL that was written after the present request arrived.
 extern void prove_request(int64 now);
 extern bool is_request_proven(int64 now);
+// Defines a parameter that only shows a state.
+extern void define_status(const char* name, const char* about, char** unused, GucShowHook show);
+
+// ---- session_position.c
+// The end of the WAL whose commits a session sees. With `at_most`, it includes the record that a
+// standby is replaying: such a commit is visible a moment before it counts as replayed.
+extern XLogRecPtr visible_position(TimeLineID* timeline, bool at_most);
+
+// ---- received_wal.c
+// The end of the last whole record that a standby has. Invalid: it is unknown.
+extern XLogRecPtr end_of_received_wal(TimeLineID timeline, XLogRecPtr replayed);
+
+// ---- freshness.c
+extern void freshness_init(void);
+extern void attach_freshness(void);
+extern void freshness_before_utility(const Node* statement);
+extern void freshness_on_transaction(XactEvent event);
+extern void note_two_phase_commit(void);
+
+// ---- staleness.c
+extern void staleness_init(void);
+// Call this before each ReadyForQuery of a read session.
+extern void report_staleness(void);
 
 // ---- commit.c
 // Waits as a commit does until the standbys have the WAL up to `end`. Returns false if the process

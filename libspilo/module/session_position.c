@@ -10,9 +10,7 @@
 #include "libpq/pqformat.h"
 #include "session.h"
 
-// The end of the WAL whose commits a session sees. With `at_most`, it includes the record that a
-// standby is replaying: such a commit is visible a moment before it counts as replayed.
-static XLogRecPtr visible_position(TimeLineID* timeline, bool at_most) {
+XLogRecPtr visible_position(TimeLineID* timeline, bool at_most) {
   XLogRecPtr position;
   if (RecoveryInProgress()) {
 #if PG_VERSION_NUM >= 150000

@@ -7,4 +7,5 @@ bin=${1:?the argument is the directory of spilod}
 status=0
 "$story" "$bin" etcd strict switchover=50 holds=40 leader_killed throughput=5 || status=$?
 "$story" "$bin" etcd strict session_costs=2 || status=$?
+"$story" "$bin" etcd strict fresh_costs=20 || status=$?
 exit $status

@@ -124,6 +124,10 @@ TEST_CASE("doctor: variants of a healthy primary") {
     server.hba = {{"1", "host", "10.0.0.0", "255.0.0.0", "md5", true}};
     CHECK(found() == "postgres-tls ");
   }
+  SUBCASE("the routers have found the replay late") {
+    server.late_for_reads = true;
+    CHECK(found() == "late-replica ");
+  }
   SUBCASE("TLS is not verified") {
     options.replication.sslmode = "require";
     CHECK(found() == "postgres-tls ");

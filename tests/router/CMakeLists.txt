@@ -2,7 +2,7 @@ if(NOT SPILO_BUILD_PROGRAMS)
   return()
 endif()
 spilo_test(router_tests SOURCES routing_test.cpp router_settings_test.cpp proxy_test.cpp verdict_test.cpp
-  stream_test.cpp replay_test.cpp login_test.cpp
+  stream_test.cpp replay_test.cpp login_test.cpp freshness_test.cpp
   LIBS spilo_router_proxy spilo::core LABELS unit)
 
 function(spilo_router_story name)
@@ -21,7 +21,8 @@ spilo_router_story(newest_long newest access certificates reads switchover=2 hol
   last_transactions shutdown_in_hold drivers=2 migration)
 spilo_router_story(newest_repeated newest switchover=10 holds=40)
 spilo_router_story(sessions three_drivers=2 session_state session_survey spares cancelled_begins
-  open_requests lost_scripts replayed_stops random_sessions=4 lagging_reads new_roles update without_pooling)
+  open_requests lost_scripts replayed_stops random_sessions=4 lagging_reads
+  fresh_reads stated_staleness new_roles update without_pooling)
 spilo_router_story(sessions_long session_drivers=3 session_state=2 session_boundaries session_cancels
   session_warnings session_locks=5 missed_primary session_reads session_crash
   session_logins without_module hung_proxy vanished_client)
@@ -38,6 +39,10 @@ spilo_router_story(replays_repeated strict_mode replayed_histories=60 replayed_a
 set_tests_properties(router_replays router_replays_repeated PROPERTIES ENVIRONMENT TTL=6 TIMEOUT 3600 COST 200)
 # A short ttl makes a crash cheap, but needs a machine that other tests leave alone.
 set_tests_properties(router_random_crashes router_random_crashes_repeated PROPERTIES ENVIRONMENT TTL=4 TIMEOUT 3600 RUN_SERIAL TRUE COST 200)
+spilo_router_story(fresh strict_mode fresh_recipes fresh_repetition without_leader=1)
+set_tests_properties(router_fresh PROPERTIES ENVIRONMENT TTL=6 COST 60)
+spilo_router_story(fresh_histories strict_mode fresh_histories=18 bulk_update=10 late_replica
+  without_leader=60 fresh_without_module)
 spilo_router_story(holds stalled_work slow_restores stale_logins full_router router_rules node_rules)
 spilo_router_story(audit audit)
 set_tests_properties(router_audit PROPERTIES COST 60 ENVIRONMENT TTL=6)
@@ -61,6 +66,6 @@ add_test(NAME router_demo COMMAND ${CMAKE_SOURCE_DIR}/examples/router/demo.sh --
 set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900 COST 60)
 spilo_long(router_upgrade_kept router_sessions_long
   router_newest_long router_planned router_faults router_upgrade router_recipes router_demo
-  router_crashes_long router_random_crashes router_replays)
+  router_crashes_long router_random_crashes router_replays router_fresh)
 spilo_soak(router_planned_repeated router_newest_repeated router_sessions_repeated router_random_crashes_repeated router_failback_long
-  router_session_costs router_throughput router_replays_repeated)
+  router_session_costs router_throughput router_replays_repeated router_fresh_histories)

@@ -22,8 +22,8 @@ struct RoutedCluster {
       for (const auto& server : route.servers) hosts += server.host;
       return hosts + phases[static_cast<int>(route.phase)];
     };
-    const auto [write, read] = decide(later);
-    return text(write) + ", " + text(read);
+    const auto decided = decide(later);
+    return text(decided.write) + ", " + text(decided.read);
   }
 
   Server a{{{"a", 5432}, Part::leader}, {Status::primary, 1000}};
@@ -33,6 +33,21 @@ struct RoutedCluster {
   Routing routing;
   Time now{};
 };
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: the routes tell fresh reads of the other servers") {
+  policy.zone = b.member.zone = "here";
+  CHECK(decide().spare == Endpoints{c.member.endpoint});
+  a.seen.position = b.seen.position = 2000;
+  CHECK(decide().spare.empty());
+  CHECK(decide().lagging == Endpoints{c.member.endpoint});
+
+  CHECK(!decide().is_standby_cluster);
+  a.member.part = Part::standby_leader;
+  a.seen.status = Status::standby;
+  CHECK(decide().is_standby_cluster);
+  c.seen.status = Status::resuming;
+  CHECK(!decide().is_standby_cluster);
+}
 
 TEST_CASE_FIXTURE(RoutedCluster, "router: a switchover holds writes until the promotion") {
   CHECK(routes() == "a, bc");

@@ -405,12 +405,13 @@ def lagging_reads(count: int) -> None:
     """A read session moves only to a replica that has the rows which the session has read."""
     do("create_session_objects")
     do("send_reads_to_leader")
-    reader, ask = connect(1, 6435), "SELECT count(*), pg_is_in_recovery() FROM games"
+    stale = "-c spilo.max_staleness=unlimited"
+    reader, ask = connect(1, 6435, options=stale), "SELECT count(*), pg_is_in_recovery() FROM games"
     do("on_replicas pg_wal_replay_pause")
     writer = prepared(["SET synchronous_commit = off", "INSERT INTO games VALUES (1)"])
     expect(reader.ask(ask), "1|f")
     do("send_reads_to_replicas")
-    soon(lambda: connect(1, 6435).ask("SELECT pg_is_in_recovery()"), "t")
+    soon(lambda: connect(1, 6435, options=stale).ask("SELECT pg_is_in_recovery()"), "t")
     expect([reader.ask(ask) for _ in range(20)], ["1|f"] * 20)
     do("on_replicas pg_wal_replay_resume")
     soon(lambda: reader.ask(ask), "1|t")

@@ -39,10 +39,14 @@ class Dial {
 
   Backend backend;
   std::optional<ServerLogin> login;
-  bool has_met_own_limit = false;  // the CONNECTION LIMIT of its role or database
+  const Endpoints* read_servers = nullptr;  // the choice of a read session that exists
+  bool has_met_own_limit = false;           // the CONNECTION LIMIT of its role or database
 
  private:
   const Endpoints& servers() const {
+    if (read_servers != nullptr) return *read_servers;
+    if (reads(service_))
+      return hub_.positions.for_login(identity_.startup, hub_.plan.max_staleness == Duration(0));
     return purpose_ == For::spare ? own_servers_ : hub_.plan.route(service_).servers;
   }
   bool connect();

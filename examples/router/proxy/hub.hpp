@@ -6,6 +6,7 @@
 
 #include "proxy/password_attempts.hpp"
 #include "proxy/plan.hpp"
+#include "proxy/positions.hpp"
 #include "proxy/replay_order.hpp"
 #include "proxy/scheduler.hpp"
 #include "proxy/secrets.hpp"
@@ -85,6 +86,7 @@ struct Hub {
   std::map<Endpoint, Room> rooms;
   std::map<std::string, std::weak_ptr<Run>> runs;  // by SessionState::server_run()
   Scheduler scheduler;
+  Positions positions{*this};
   ReplayOrder replay_order;
   std::size_t transcript_memory = 0;
 

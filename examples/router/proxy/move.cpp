@@ -136,6 +136,7 @@ void Relay::restore(Restoring& restoring) {
 }
 
 bool Relay::is_restored(Restoring& restoring) try {
+  if (fresh_) restoring.dial.read_servers = &fresh_->servers_for_login();
   if (!restoring.dial.advance(true) || !accepts_server(restoring)) {
     restoring.step = Restoring::Step::verdict;
     restoring.talk = Conversation();
@@ -147,6 +148,11 @@ bool Relay::is_restored(Restoring& restoring) try {
   }
 
   auto& next = restoring.dial.backend;
+  if (fresh_ && !next.stream->ended && !fresh_->admits_repetition(next)) {
+    restoring.turn.reset();
+    next.stream->flush();
+    return false;
+  }
   const auto compares = [&] { return restoring.step == Restoring::Step::replay; };
   bool runs = compares() || !restoring.answer_due || read_restore_answers(restoring);
   if (runs && !compares() && restoring.answer_due && !restoring.talk.unanswered() &&
@@ -332,7 +338,7 @@ void Relay::adopt_new_server(Restoring& restoring) {
   absence_.reset();
   episode_ = {};
   join_server();
-  order_ = hub_.plan.order_for(service(), backend_.endpoint);
+  take_order();
 
   if (last.goes_first()) {
     enter(Restored{last.server_start()});

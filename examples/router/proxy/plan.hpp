@@ -43,11 +43,21 @@ struct Handover {
   std::set<std::string> unfit_roles, unfit_databases;  // their sessions get no spares
 };
 
+// An answer of the store that shows no leader. Of any `needed` of the voters, one has each synchronous
+// commit that was acknowledged before `asked`. 0: the cluster has no such commits.
+struct Leaderless {
+  Time asked{};
+  int needed = 0;
+  Endpoints voters{};
+  bool operator==(const Leaderless&) const = default;
+};
+
 struct Upstream {
   Endpoint address;            // numeric
   bool alive = false;          // it has answered lately
   std::string start{};         // as SessionState::server_start()
   std::uint64_t position = 0;  // that its WAL has reached
+  std::uint32_t timeline = 0;  // as the store has it; 0: unknown
   long free = 0, used = 0;     // connections for clients
   long reserve = 0;            // with fewer free ones, idle sessions sleep
   long shortages = 0;          // counts the observations with fewer
@@ -102,6 +112,11 @@ struct Plan {
   std::shared_ptr<const Tls> tls;
   int max_clients = 0, pool_size = 0;
 
+  // For fresh reads:
+  Account account;
+  Duration max_staleness{}, wait_for_leader{}, wait_for_replay{};
+  std::optional<Leaderless> leaderless;
+
   const Route& route(Service service) const { return reads(service) ? routes.read : routes.write; }
   bool leads_to_primary(Service service) const { return route(service) == routes.write; }
   const Upstream& server(const Endpoint& endpoint) const;
@@ -141,6 +156,7 @@ struct Progress {
   long role_question = 0;              // counts the logins that need a newer Plan::logins
   bool restores = false;               // sessions are on their way to the primary, and advance
   bool opens_spares = false;
+  bool asks_store = false;  // reads wait for a newer Plan::leaderless
   Endpoints used;
   bool operator==(const Progress&) const = default;
 };
@@ -149,7 +165,15 @@ struct Counts {
   struct Port {
     long active = 0, waiting = 0, servers = 0, transactions = 0, moved = 0, sleeping = 0;
   };
+  struct Reads {
+    static constexpr std::array bounds = {0.0005, 0.002, 0.01, 0.1, 1.0};  // in seconds
+    std::array<long, bounds.size() + 1> waits{};
+    double seconds = 0;
+    std::map<Endpoint, long> by_server;
+    Endpoints late;
+  };
   std::map<Service, Port> ports;
+  Reads reads;
   std::array<long, reason_texts.size()> closed{};
   static constexpr std::array outcome_labels = {"repeated", "rolled_back", "committed", "unknown"};
   std::array<long, outcome_labels.size()> interrupted{};

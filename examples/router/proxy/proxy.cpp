@@ -65,7 +65,9 @@ class Proxy::Loop {
     while (!stopped_) {
       hub_.poller.wait(std::max(hub_.next_review, earliest_review_));
       if (clock_now() >= std::max(hub_.next_review, earliest_review_)) review();
+      hub_.positions.wake();
       while (auto* relay = hub_.scheduler.next_to_restore()) relay->take_turn();
+      hub_.positions.ask();
     }
     for (const auto& [key, relay] : hub_.relays) relay->close(Reason::router_stop);
   }
@@ -88,6 +90,7 @@ class Proxy::Loop {
     const auto before = std::exchange(hub_.plan, shared.plan);
     lock.unlock();
 
+    hub_.positions.follow_plan(before);
     if (hub_.plan.access != before.access || hub_.plan.logins != before.logins)
       for (const auto& [key, relay] : hub_.relays) relay->check_admission();
     if (hub_.plan.routes != before.routes || !hub_.plan.is_calm())
@@ -184,6 +187,7 @@ class Proxy::Loop {
     for (const auto& arrival : arrivals_) ++counts.ports[arrival->service()].waiting;
     trials_.amend(progress);
     progress.restores = restores(progress);
+    progress.asks_store = hub_.positions.asks_store();
     progress.opens_spares = hub_.spares.tend();
     if (hub_.progress.restores && !progress.restores) hub_.review_soon();  // for the arrivals
     for (auto& [endpoint, drain] : progress.drains) limit_names(drain.stuck);

@@ -32,6 +32,7 @@ enum class Reason {
   server_lost,
   timeout,
   behind,
+  stale,
   lost_commit,
   lost_statement,
   router_stop,
@@ -40,7 +41,7 @@ enum class Reason {
 struct ReasonText {
   const char *label, *sentence;
 };
-inline constexpr std::array<ReasonText, 24> reason_texts = {{
+inline constexpr std::array<ReasonText, 25> reason_texts = {{
     {"temporary_objects", "the session has temporary objects"},
     {"held_cursor", "the session has a cursor WITH HOLD"},
     {"loaded_library", "the session has used LOAD"},
@@ -62,6 +63,7 @@ inline constexpr std::array<ReasonText, 24> reason_texts = {{
     {"server_lost", "the session has lost its server"},
     {"timeout", "no primary was ready in time"},
     {"behind", "the next server has not replayed what the session may have read"},
+    {"stale", "no server could show in time that it has all acknowledged commits"},
     {"lost_commit", "the next primary may lack a commit that was acknowledged"},
     {"lost_statement", "a statement or a transaction of the session was lost with its server"},
     {"router_stop", "the router stops"},

@@ -21,6 +21,8 @@ Relay::Relay(Hub& hub, std::string key, Client client, Backend backend, Paramete
       conversation_(std::move(reported)) {
   client_.stream->owner = backend_.stream->owner = this;
   client_.stream->reset_if_killed();
+  if (reads(service()))
+    fresh_ = std::make_unique<FreshRead>(hub_, *this, client_, backend_, conversation_);
   join_server();
   check_admission();
 }
@@ -57,6 +59,7 @@ void Relay::join_server() {
   sent_after_ = run_->position;
   joined_at_ = std::max(run_->position, backend_.state.position().lsn);
   note_position();
+  if (fresh_) fresh_->join();
 }
 
 void Relay::note_position() {
@@ -87,8 +90,13 @@ void Relay::advance() try {
   end(refusal != nullptr ? refusal->code : "XX000", error.what());
 }
 
-void Relay::step() {
+void Relay::take_order() {
   order_ = hub_.plan.order_for(service(), backend_.endpoint);
+  if (fresh_) order_ = fresh_->amend(order_);
+}
+
+void Relay::step() {
+  take_order();
   if (backend_.stream) read_answers();
   if (finished) return;
   if (absence_ && absence_->is_silent) judge_silence();
@@ -117,6 +125,7 @@ void Relay::step() {
 void Relay::forward_requests() {
   const auto forward = [&](const Piece& piece) {
     if (order_ != Order::go && holds(piece)) return false;
+    if (fresh_ && !fresh_->admits(piece)) return false;
     if (lost_) check_repetition(piece);
     if (!conversation_.unanswered()) sent_after_ = run_->position;
     if (conversation_.awaited() == 0) timing_.request = clock_now();

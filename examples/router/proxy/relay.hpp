@@ -18,6 +18,7 @@
 #include "client_list.hpp"
 #include "proxy/arrival.hpp"
 #include "proxy/farewell.hpp"
+#include "proxy/fresh_read.hpp"
 #include "proxy/passage.hpp"
 #include "proxy/replay.hpp"
 
@@ -135,6 +136,7 @@ class Relay final : public Task {
   bool relays_freely() const { return !finished && is<Relaying>() && order_ == Order::go; }
   bool can_rest() const { return relays_freely() || (!finished && is<Parked>() && sleeps()); }
   void step();
+  void take_order();
   void forward_requests();
   bool holds(const Piece& piece);
   void check_repetition(const Piece& piece);
@@ -208,6 +210,7 @@ class Relay final : public Task {
     Time row_locks = Time::max();  // since when that transaction has them
   } timing_;
   Passage passage_;
+  std::unique_ptr<FreshRead> fresh_;  // only on the read port
   Stage stage_;
   Scheduler::Place place_{hub_.scheduler, *this};
   Order order_ = Order::go;

@@ -125,6 +125,7 @@ void extend_run(Piece& piece, std::string_view input) {
 
 void Framer::take(const Piece& piece) {
   type_ = piece.type;
+  offset_ += piece.raw.size();
   if (piece.last)
     missing_ = 0;
   else

@@ -104,10 +104,13 @@ class Framer {
   std::optional<Piece> peek(std::string_view input, std::size_t whole = buffer_size) const;
   void take(const Piece& piece);
   bool between_messages() const { return missing_ == 0; }
+  // The bytes of all pieces that were taken.
+  std::uint64_t offset() const { return offset_; }
 
  private:
   char type_ = 0;
   std::size_t missing_ = 0;
+  std::uint64_t offset_ = 0;
 };
 
 // Calls `use` for each piece of `input`, and removes the piece, until `use` returns false.

@@ -33,6 +33,7 @@ inline constexpr Check consumer_ahead{"consumer-ahead"};
 inline constexpr Check consumer_stalled{"consumer-stalled"};
 inline constexpr Check consumer_version{"consumer-version", Level::advice};
 inline constexpr Check unfit{"unfit"};
+inline constexpr Check late_replica{"late-replica", Level::advice};
 inline constexpr Check too_few_slots{"too-few-slots"};
 inline constexpr Check no_free_slot{"no-free-slot", Level::advice};
 inline constexpr Check silence_timeout{"silence-timeout", Level::advice};

@@ -3,6 +3,7 @@
 #include "model/cluster_document.hpp"
 #include "model/codec.hpp"
 #include "model/fitness.hpp"
+#include "model/leaderless.hpp"
 #include "model/public_settings.hpp"
 #include "runtime/election_facts.hpp"
 #include "spilo/version.hpp"
@@ -199,6 +200,7 @@ json::Value cluster_json(const PublicStatus& status) {
     }
 
   auto out = cluster_document(view, status.identity.scope, DocumentForm::rest);
+  if (auto basis = leaderless_json(view); !basis.is_null()) out.set("leaderless", std::move(basis));
   if (!status.store_answers && !status.store_problem.empty())
     out.set("store_problem", status.store_problem);
   return out;

@@ -92,6 +92,14 @@ void check_connections(Findings& out, const ServerFacts& server) {
           "--pending`. Or make the applications' pools smaller.");
 }
 
+void check_replay(Findings& out, const ServerFacts& server) {
+  if (!server.late_for_reads) return;
+  out.add(check::late_replica,
+          "In the last minute, this replica was mostly too late to serve the routers' fresh reads.",
+          "Look for bulk writes, long queries on it, and a slow disk or network. If it is meant to "
+          "be late, give it the tag noloadbalance, or let its readers set spilo.max_staleness.");
+}
+
 // The findings omit the values, which can be secrets.
 void check_alter_system(Findings& out, const ServerFacts& server) {
   for (const auto& [name, agent_wins] : server.conflicts)
@@ -241,6 +249,7 @@ void check_server(Findings& out,
   check_commits(out, server);
   check_durability(out, server);
   check_connections(out, server);
+  check_replay(out, server);
   check_alter_system(out, server);
   check_hba(out, server);
   check_clients_of_routers(out, server);

@@ -23,6 +23,7 @@ SELECT json_build_object(
   'fsync', current_setting('fsync')::bool,
   'full_page_writes', current_setting('full_page_writes')::bool,
   'plugins', current_setting('output_plugin_libraries', true),
+  'late_for_reads', current_setting('spilo.late_for_reads', true) = 'on',
   'max_slots', current_setting('max_replication_slots')::int,
   'connections', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'),
   'connection_limit', current_setting('max_connections')::int -
@@ -88,6 +89,7 @@ ServerFacts server_facts_in(const json::Value& answer) {
   out.logged_clients = answer.get_string("logged_clients");
   out.fsync = answer.get_bool("fsync");
   out.full_page_writes = answer.get_bool("full_page_writes");
+  out.late_for_reads = answer.get_bool("late_for_reads");
   out.max_replication_slots = static_cast<std::size_t>(answer.get_int("max_slots").value_or(0));
   out.connections = answer.get_int("connections").value_or(0);
   out.connection_limit = answer.get_int("connection_limit").value_or(0);

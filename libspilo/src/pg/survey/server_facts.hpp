@@ -44,6 +44,7 @@ struct ServerFacts {
   std::size_t max_replication_slots = 10;
   bool fsync = true;
   bool full_page_writes = true;
+  bool late_for_reads = false;  // as the routers have found in the last minute
   std::vector<Conflict> conflicts;
   std::int64_t connections = 0;       // of clients
   std::int64_t connection_limit = 0;  // without the reserved ones
