@@ -124,8 +124,8 @@ step_fresh_recipes() {
 median_read() { # median_read STALENESS: in µs
   PGOPTIONS="-c spilo.max_staleness=$1" need "$PG_BIN/pgbench" -nS -T "$COUNT" -R 100 \
     -h 127.0.0.1 -p 6435 -l --log-prefix "$WORK/latency-$1" >"$WORK/last.log"
-  awk '{ print $3 - $7 }' "$WORK/latency-$1".* >"$WORK/latencies"
-  median "$WORK/latencies"
+  awk '{ print $3 - $7 }' "$WORK/latency-$1".* | sort -n |
+    awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }'
 }
 read_counters() { # reads, those of port 6435 on the primary, its CPU in ticks, and the time in µs
   sum_metric 1 transactions_total
