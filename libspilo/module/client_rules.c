@@ -9,6 +9,7 @@
 
 #define MOST_LOGGED 16
 #define LOGGED_LENGTH 256
+#define ADMITTED "The client is admitted until"
 
 typedef enum Mode { MODE_AUTO, MODE_LOG, MODE_ENFORCE } Mode;
 static int mode = MODE_AUTO;
@@ -17,6 +18,7 @@ static int mode = MODE_AUTO;
 typedef struct Logged {
   slock_t lock;
   int count;
+  uint64 dropped;  // to make room
   char names[MOST_LOGGED][LOGGED_LENGTH];
 } Logged;
 
@@ -120,7 +122,10 @@ static void note_client(const Port* port, bool is_refused) {
   SpinLockAcquire(&logged->lock);
   int at = 0;
   while (at < logged->count && strcmp(logged->names[at], name) != 0) at++;
-  if (at == MOST_LOGGED && is_refused) at = 0;
+  if (at == MOST_LOGGED && is_refused) {
+    at = 0;
+    logged->dropped++;
+  }
   if (at < logged->count)
     memmove(logged->names + at, logged->names + at + 1, (--logged->count - at) * sizeof name);
   if (is_refused) strcpy(logged->names[logged->count++], name);
@@ -137,6 +142,12 @@ static const char* show_logged(void) {
   initStringInfo(&text);
   for (int at = 0; at < copy.count; at++)
     appendStringInfo(&text, "%s%s", at == 0 ? "" : ", ", copy.names[at]);
+  if (copy.dropped > 0)
+    appendStringInfo(&text,
+                     "%s" UINT64_FORMAT " not listed here (search the server's log for \"%s\")",
+                     copy.count == 0 ? "" : ", and ",
+                     copy.dropped,
+                     ADMITTED);
   return text.data;
 }
 
@@ -145,11 +156,14 @@ void check_routed_client(Port* port, const RoutedClient* client) {
   // Otherwise sslmode=disable would be a way around each hostssl rule.
   if (rule == NULL && !client->has_tls) rule = rule_for(port, true);
 
-  const char* cause = rule == NULL                       ? NULL
-                      : rule->auth_method == uaReject    ? "rejects the connection"
-                      : !meets_method(rule, port->hba)   ? "requires another authentication method"
-                      : !meets_certificate(rule, client) ? "requires a valid client certificate"
-                                                         : NULL;
+  // The router's certificate has just passed this rule, and stands for the router's machine.
+  const bool shares_certificate = client->address[0] == '\0' && rule == port->hba;
+  const char* cause = rule == NULL                     ? NULL
+                      : rule->auth_method == uaReject  ? "rejects the connection"
+                      : !meets_method(rule, port->hba) ? "requires another authentication method"
+                      : !shares_certificate && !meets_certificate(rule, client)
+                          ? "requires a valid client certificate"
+                          : NULL;
   const bool refuses = mode == MODE_ENFORCE || (mode == MODE_AUTO && client->is_checked);
   note_client(port, cause != NULL && !refuses);
   if (cause == NULL) return;
@@ -162,7 +176,7 @@ void check_routed_client(Port* port, const RoutedClient* client) {
                  port->database_name),
           errdetail_log(
               "Line %d matches this client of the router at %s.", rule->linenumber, client->router),
-          refuses ? 0 : errhint("The client is admitted until spilo.client_rules is \"enforce\"."));
+          refuses ? 0 : errhint(ADMITTED " spilo.client_rules is \"enforce\"."));
 }
 
 void attach_client_rules(void) {
@@ -171,6 +185,7 @@ void attach_client_rules(void) {
   if (!found) {
     SpinLockInit(&logged->lock);
     logged->count = 0;
+    logged->dropped = 0;
   }
 }
 

@@ -2,6 +2,10 @@
 import hmac
 import os
 import random
+import socket
+import ssl
+import struct
+import subprocess
 from pathlib import Path
 from typing import Callable, Optional
 
@@ -30,6 +34,17 @@ class Routed(Client):
             return kind, body
         self.send(message("p", self.answer(body[4:])))
         return self.receive()
+
+
+class RoutedWithCertificate(Routed):
+    def connect(self) -> socket.socket:
+        plain = super().connect()
+        plain.sendall(struct.pack("!ii", 8, 80877103))
+        assert plain.recv(1) == b"S"
+        files = answers.primary.data / "server"
+        context = ssl.create_default_context(cafile=f"{files}.crt")
+        context.load_cert_chain(f"{files}.crt", f"{files}.key")
+        return context.wrap_socket(plain, server_hostname="app")
 
 
 def as_owner(*commands: str) -> None:
@@ -71,9 +86,9 @@ def signed(address: str, key: Optional[str] = None, tls: bool = True) -> Answer:
     return lambda challenge: hmac.digest(secret.encode(), challenge + name, "sha256") + name
 
 
-def login(answer: Answer, password: str = "x") -> str:
+def login(answer: Answer, password: str = "x", kind: type[Routed] = Routed) -> str:
     def ask() -> str:
-        client = Routed(answer, password=password)
+        client = kind(answer, password=password)
         found = client.ask(ADDRESS)
         client.close()
         return found
@@ -165,6 +180,22 @@ def test_rules_apply_to_the_client() -> None:
         expect(login(signed(f"192.0.2.{at}", tls=tls))[:5], "192.0" if admits else "28000", at)
 
 
+def test_local_client_has_the_routers_certificate() -> None:
+    data = answers.primary.data
+    command = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=app"
+    command += " -keyout server.key -out server.crt"
+    subprocess.run(command.split(), cwd=data, check=True, capture_output=True)
+    for file in data.glob("server.*"):
+        os.chown(file, data.stat().st_uid, data.stat().st_gid)
+    reload("ALTER SYSTEM SET ssl = on", "ALTER SYSTEM SET ssl_ca_file = 'server.crt'")
+    for method in "scram-sha-256 clientcert=verify-ca", "md5 clientcert=verify-full", "cert":
+        use_rules(f"hostssl all app all {method}")
+        for address, result in ("", "127.0"), ("192.0.2.7", "28000"):
+            expect(login(signed(address), kind=RoutedWithCertificate)[:5], result, method)
+        # This login has passed another rule.
+        expect(login(signed(""))[:5], "28000", method)
+
+
 def test_earlier_router_role_only_logs() -> None:
     def logged() -> str:
         return answers.primary.own.ask("SHOW spilo.logged_clients")
@@ -174,12 +205,17 @@ def test_earlier_router_role_only_logs() -> None:
     for at in [1, *range(20), 19]:
         expect(login(signed(f"192.0.2.{at}")), f"192.0.2.{at}|4711")
     names = [f"role app in database postgres from 192.0.2.{at}" for at in range(4, 20)]
-    expect(logged(), ", ".join(names))
+    rest = """4 not listed here (search the server's log for "The client is admitted until")"""
+    expect(logged(), ", ".join([*names, f"and {rest}"]))
+    assert "HINT:  The client is admitted until" in log()
     reload("ALTER SYSTEM SET spilo.client_rules = enforce")
     expect(login(signed("192.0.2.1"))[:5], "28000")
     use_rules()
     expect(login(signed("192.0.2.4")), "192.0.2.4|4711")
-    expect(logged(), ", ".join(names[1:]))
+    expect(logged(), ", ".join([*names[1:], f"and {rest}"]))
+    for at in range(5, 20):
+        login(signed(f"192.0.2.{at}"))
+    expect(logged(), rest)
 
 
 def test_restore_reaches_the_log() -> None:
