@@ -116,7 +116,7 @@ TEST_CASE("proxy: a load balancer names its client") {
   }
 }
 
-TEST_CASE("proxy: a refused password is tried once") {
+TEST_CASE("proxy: a refused password is tried once more after 10 s") {
   PasswordAttempts attempts;
   const Identity alice{.user = "alice", .password = "x"}, renewed{.user = "alice", .password = "y"};
   const Time now{1h};
@@ -130,6 +130,14 @@ TEST_CASE("proxy: a refused password is tried once") {
   attempts.note_refusal(alice, Refusal("28000", "no"), now + 2s);
   first.reset();
   attempts.note_acceptance(alice, now + 2s);
+  attempts.note_refusal(alice, Refusal("28000", "side by side"), now + 3s);
+  CHECK_THROWS_WITH(attempts.begin(alice, now + 11s), "no");
+  CHECK_THROWS_WITH(attempts.begin(alice, now + 13s, true), "no");
+  auto second = attempts.begin(alice, now + 13s);
+  CHECK(second);
+  CHECK(!attempts.begin(alice, now + 13s));
+  attempts.note_refusal(alice, Refusal("28000", "no"), now + 13s);
+  second.reset();
   CHECK_THROWS_WITH(attempts.begin(alice, now + 10min), "no");
   CHECK(attempts.begin(renewed, now + 10min));
   SUBCASE("until a client logs in with it") {
@@ -138,6 +146,22 @@ TEST_CASE("proxy: a refused password is tried once") {
   }
   SUBCASE("for a time") {
     CHECK(attempts.begin(alice, now + 20min));
+  }
+}
+
+TEST_CASE("proxy: a short outage of the directory does not block a password for long") {
+  PasswordAttempts attempts;
+  const Identity alice{.user = "alice", .password = "x"};
+  const Refusal refusal("28000", "no");
+  Time now{1h};
+  for (int outage = 0; outage < 2; ++outage, now += 1min) {
+    attempts.note_refusal(alice, refusal, now, true);
+    CHECK_THROWS_WITH(attempts.begin(alice, now, true), "no");
+    CHECK(attempts.begin(alice, now));
+    attempts.note_refusal(alice, refusal, now);
+    CHECK(attempts.begin(alice, now + 10s));
+    attempts.note_acceptance(alice, now + 10s);
+    CHECK(attempts.begin(alice, now + 10s, true));
   }
 }
 

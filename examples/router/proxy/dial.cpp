@@ -47,7 +47,7 @@ bool Dial::advance(bool may_connect) {
     if (hub_.reached(attempt_ends_)) fail("the server does not answer");
   } catch (const Refusal& refusal) {
     if (attempt_ && is_wrong_password(refusal))
-      hub_.password_attempts.note_refusal(identity_, refusal, clock_now());
+      hub_.password_attempts.note_refusal(identity_, refusal, clock_now(), purpose_ == For::spare);
     if (is_passing(refusal))
       retry(refusal.what());
     else if (!awaits_room(refusal))
@@ -169,7 +169,7 @@ void Dial::log_in() {
 // A new session's attempt is the client's own.
 bool Dial::may_answer(const Piece& piece) {
   if (purpose_ == For::new_session || !login->would_send_password(piece)) return true;
-  if (auto attempt = hub_.password_attempts.begin(identity_, clock_now()))
+  if (auto attempt = hub_.password_attempts.begin(identity_, clock_now(), purpose_ == For::spare))
     attempt_.emplace(std::move(*attempt));
   else
     hub_.review_by(clock_now() + between_looks_for_turn);
