@@ -2,6 +2,8 @@
 // server knows all causes, so the proxy tries one login for all sessions with the same identity.
 #pragma once
 
+#include <set>
+
 #include "proxy/hub.hpp"
 
 namespace router::proxy {
@@ -17,6 +19,8 @@ class Trials {
 
  private:
   class Trial;
+  // Null: this trial has not begun.
+  const Trial* trial_for(const std::string& key, const Identity& identity, bool may_begin);
   // Returns false while a result is missing.
   bool collect(const Endpoint& primary, bool tries, StuckSessions& stuck);
 
@@ -24,7 +28,9 @@ class Trials {
   std::pair<int, int> round_;  // the numbers of the survey and the hold
   Time began_{};
   Seats running_;
-  std::map<std::string, std::unique_ptr<Trial>> trials_;  // by identity
+  std::set<std::string> refused_before_;  // identities, in the last round
+  // By identity. The first trial has no client in its key, and stands for each client without a result.
+  std::map<std::string, std::unique_ptr<Trial>> trials_;
 };
 
 }  // namespace router::proxy
