@@ -140,6 +140,8 @@ TEST_CASE("doctor: variants of a healthy primary") {
   SUBCASE("pg_hba does not apply to the routers' clients") {
     server.only_logs_clients = true;
     CHECK(found() == "hba-router ");
+    server.logged_clients = "";
+    CHECK(found() == "hba-router ");
   }
   SUBCASE("the replicas copy a logical slot, unless use_slots is off") {
     server.slots = {{"capture", "app", "pgoutput"}};

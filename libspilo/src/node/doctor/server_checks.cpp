@@ -152,10 +152,15 @@ void check_hba(Findings& out, const ServerFacts& server) {
 
 void check_clients_of_routers(Findings& out, const ServerFacts& server) {
   if (!server.only_logs_clients) return;
+  if (!server.logged_clients)
+    return out.add(check::hba_router,
+                   "The server does not match pg_hba.conf for the clients of the routers, because "
+                   "its server module is old or missing.",
+                   "Install the present server module, and run `spiloctl restart --rolling`.");
   out.add(check::hba_router,
           fmt::format("The server admits clients of the routers although pg_hba.conf refuses them. "
                       "Such logins since its start: {}.",
-                      server.logged_clients.empty() ? "none" : server.logged_clients),
+                      server.logged_clients->empty() ? "none" : *server.logged_clients),
           "Let postgresql.pg_hba admit those that you need. Then run `spiloctl edit-config -p "
           "spilo.client_rules=enforce`.");
 }

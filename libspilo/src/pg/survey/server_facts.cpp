@@ -58,8 +58,9 @@ SELECT json_build_object(
   'logged_clients', current_setting('spilo.logged_clients', true),
   'only_logs', EXISTS (SELECT FROM pg_roles, unnest(rolconfig) s
      WHERE rolcanlogin AND s ~ '^spilo[.](router|proxy)=' AND
-           CASE current_setting('spilo.client_rules', true) WHEN 'log' THEN true
-             WHEN 'auto' THEN 'spilo.checks_clients=true' <> ALL (rolconfig) END),
+           (current_setting('spilo.logged_clients', true) IS NULL OR
+            CASE current_setting('spilo.client_rules', true) WHEN 'log' THEN true
+              WHEN 'auto' THEN 'spilo.checks_clients=true' <> ALL (rolconfig) END)),
   'slots', (SELECT json_agg(r) FROM pg_replication_slots r WHERE NOT temporary)))";
 
 ServerFacts::Slot slot_in(const json::Value& row) {
@@ -86,7 +87,9 @@ ServerFacts server_facts_in(const json::Value& answer) {
   out.has_restore_command = answer.get_bool("restores");
   out.synchronous_commit = answer.get_string("commit", "on");
   out.only_logs_clients = answer.get_bool("only_logs");
-  out.logged_clients = answer.get_string("logged_clients");
+  if (const auto* clients = answer.find("logged_clients");
+      clients != nullptr && clients->is_string())
+    out.logged_clients = *clients->as_string();
   out.fsync = answer.get_bool("fsync");
   out.full_page_writes = answer.get_bool("full_page_writes");
   out.late_for_reads = answer.get_bool("late_for_reads");

@@ -53,7 +53,9 @@ struct ServerFacts {
   std::vector<std::string> altered = {};  // the parameters that ALTER SYSTEM has set
   // The server admits the routers' clients although pg_hba.conf refuses them.
   bool only_logs_clients = false;
-  std::string logged_clients = {};  // some of these clients
+  // The latest of these clients, and the number of the others. No value: the server has no module
+  // that matches pg_hba.conf for them.
+  std::optional<std::string> logged_clients = {};
 };
 
 // Reads the data directory, so it may wait for the disk. Empty: no server runs.
