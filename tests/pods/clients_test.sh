@@ -49,10 +49,18 @@ served_routers() {
     jq -r '.items[].endpoints[]? | select(.conditions.ready) | .nodeName'
 }
 has_all_routers() { [ "$(routers -o name | wc -l) $(served_routers | wc -l)" = "2 2" ]; }
+address_of_shared_router() {
+  local pid
+  pid=$(query "SELECT pid FROM pg_stat_activity WHERE application_name = 'shared'
+               ORDER BY backend_start DESC LIMIT 1")
+  # The command fails while any member or router does not answer.
+  { k exec "$(leader)" -- spiloctl sessions -f tsv || true; } |
+    awk -F '\t' -v pid="$pid" '$2 == pid && $5 == "shared" { print $7 }' | grep .
+}
 machine_of_shared_router() {
   local address
-  address=$(query "SELECT client_addr FROM pg_stat_activity WHERE application_name = 'shared'
-                   ORDER BY backend_start DESC LIMIT 1")
+  await 60 address_of_shared_router >&2
+  address=$(address_of_shared_router)
   routers --field-selector "status.podIP=$address" -o 'jsonpath={.items[0].spec.nodeName}'
 }
 node_on() { nodes --field-selector "spec.nodeName=$1" -o 'jsonpath={.items[0].metadata.name}'; }
