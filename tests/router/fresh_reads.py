@@ -188,7 +188,8 @@ class Load:
                     while not self.ends.wait(0.01):
                         step(client)
                     client.close()
-                except (Closed, OSError) as error:
+                # A server that is killed during a login fails the client's check for TLS.
+                except (AssertionError, Closed, OSError) as error:
                     self.errors.append(repr(error))
                     self.ends.wait(0.2)
 
