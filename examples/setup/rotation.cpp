@@ -70,14 +70,14 @@ Words nodes_without_rotation(const Bundle& bundle, const Value& node, const Arra
   return out;
 }
 
-// A router that is not connected now can't be seen.
+// A router that is not connected now can't be seen. Its connection for fresh reads has no label.
 Words routers_without_rotation(const Value& node, const std::string& leader) {
   const auto outcome = ask_as_superuser(
       node,
       leader,
       fmt::format("SELECT DISTINCT 'the router at ' || host(client_addr) FROM pg_stat_activity "
                   "WHERE usename IN ('spilo_router', 'spilo_proxy') AND application_name NOT IN "
-                  "('spilo-router {}', 'spilo-router {}')",
+                  "('spilo-router {}', 'spilo-router {}', 'spilo-fresh-reads')",
                   rotation_of(node, "router"),
                   rotation_of(node, "proxy")));
   if (!outcome.ok()) fail("can't list the routers: {}. Repeat this command", outcome.words());

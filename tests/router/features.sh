@@ -171,6 +171,7 @@ while True: print(s.recv(100).decode())'
 }
 
 proxy_backend="FROM pg_stat_activity WHERE usename = 'spilo_proxy'"
+proxy_backend+=" AND application_name <> 'spilo-fresh-reads'"
 questions_to() { # questions_to NODE: counts those of the role spilo_proxy in about two seconds
   for _ in {1..40}; do echo "SELECT query_start $proxy_backend; SELECT FROM pg_sleep(0.05);"; done |
     "$PG_BIN/psql" -XAtq "$(conninfo "$1")" | sort -u | grep -c :
