@@ -103,7 +103,11 @@ allow_election() {
   for node in $(replica_names); do sed -i 1d "$WORK/$node.yml" && node_kill "$node" HUP; done
   revive_leader
 }
-step_without_leader() { with_further_routers check_fresh without_leader; }
+step_without_leader() {
+  with_further_routers check_fresh without_leader
+  soon is_healthy
+  check_fresh behind_in_failover
+}
 
 # ---- the recipes of the manual ------------------------------------------------------------------
 

@@ -57,6 +57,9 @@ def rules(count: int) -> None:
     for reader in snapshot, chained:
         expect(reader.ask("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1"), "1")
     control = on_replica(options="-c spilo.max_staleness=unlimited")
+    within, beginning = on_replica(), on_replica()
+    expect(within.ask("BEGIN; SELECT 1"), "1")
+    beginning.ask("SET spilo.move = off")
     do(PAUSE)
 
     number = add(writer)
@@ -66,6 +69,8 @@ def rules(count: int) -> None:
     for reader in pinned, inside:
         reader.send(query(find(number)))
     chained.send(query(f"COMMIT; {find(number)}"))
+    within.send(parse("", find(number)) + execute("") + SYNC)
+    beginning.send(query(f"BEGIN; {find(number)}"))
     expect(simple.ask(find(number)), "1|f")
     expect(extended.ask(parse("", find(add(careless))) + execute("")), "1|f")
     pipelined.send((parse("", find(add(writer))) + execute("") + SYNC) * 2)
@@ -75,6 +80,10 @@ def rules(count: int) -> None:
     soon(lambda: metric("read_late"), 2)
     expect([is_held(reader) for reader in (pinned, inside, chained)], [True] * 3)
     expect(control.ask(ON_REPLICA), "t", "a session that needs no fresh server stays")
+    for reader in within, beginning:
+        reader.cancel()
+        expect(reader.results(), ["57014"])
+        expect(outcome(lambda: reader.ask("SELECT 1"))[:5], "57P01", "after a cancel")
 
     do(RESUME)
     expect([reader.results() for reader in (pinned, inside, chained)], [["1|t"]] * 3)
@@ -363,6 +372,27 @@ def without_leader(count: int) -> None:
     for reader in readers:
         soon(lambda: reader.ask(find(number)), "1|t")
         reader.close()
+
+
+def behind_in_failover(count: int) -> None:
+    """max_lag_time does not end a read that was already behind when the primary was lost."""
+    do("set_router max_lag_time 600")
+    writer, reader = connect(2), on_replica()
+    node = "n" + reader.ask("BEGIN; SELECT inet_server_addr()")[-1]
+    do(f"set_replay {node} pause")
+    reader.send(query(find(add(writer))))
+    writer.close()
+    soon(lambda: metric("read_late") > 0, True)
+    do("depose_leader")
+    do("soon has_no_leader")
+    # The lease has expired, so the read has waited for longer than this.
+    do("set_router max_lag_time 2")
+    expect(is_held(reader), True)
+    do(f"set_replay {node} resume")
+    expect(reader.results(), ["1|t"])
+    reader.close()
+    do("set_router max_lag_time")
+    do("allow_election")
 
 
 if __name__ == "__main__":

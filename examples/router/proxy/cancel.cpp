@@ -55,6 +55,8 @@ void cancel(Hub& hub, const std::string& key, std::unique_ptr<Stream> requester,
   } catch (const std::runtime_error& error) {
     log_line("WARNING", fmt::format("a cancel request was not passed on: {}", error.what()));
   }
+  // The server may only be waiting for the rest of a batch.
+  relay.cancel_held_request();
 }
 
 }  // namespace router::proxy

@@ -83,7 +83,8 @@ bool FreshRead::is_fresh(const std::shared_ptr<Positions::Station>& station, Tim
   // A running request of this session can itself hold the replay up.
   if (backend_.stream && conversation_.awaits_ready_for_query()) return false;
   const auto now = clock_now();
-  if (wait_->behind_since && now >= *wait_->behind_since + hub_.plan.wait_for_replay)
+  if (hub_.plan.routes.write.phase == Phase::serving && wait_->behind_since &&
+      now >= *wait_->behind_since + hub_.plan.wait_for_replay)
     throw Obstacle(Reason::stale, describe({station->endpoint}) + " is late");
   if (now >= wait_->began + hub_.plan.wait_for_leader)
     throw Obstacle(Reason::stale, "no primary answers");

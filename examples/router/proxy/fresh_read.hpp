@@ -25,6 +25,8 @@ class FreshRead {
   bool admits(const Piece& piece);
   // The same for the open requests, which the session is about to send again to `next`.
   bool admits_repetition(const Backend& next);
+  // True if admits() has kept the client's next request back.
+  bool holds_request() const { return ticket_ && client_.framer.offset() < ticket_->end; }
   const Endpoints& servers_for_login() const;
 
  private:

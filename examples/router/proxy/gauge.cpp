@@ -73,6 +73,8 @@ void Gauge::log_in(Time now) {
                              {"application_name", "spilo-fresh-reads"},
                              {"options", gauge_options}});
   if (PQstatus(connection_) == CONNECTION_BAD) return give_up(PQerrorMessage(connection_));
+  // libpq shows the SQLSTATE of a failed login only in a verbose message.
+  PQsetErrorVerbosity(connection_, PQERRORS_VERBOSE);
   stage_ = Stage::logging_in;
   poller_.watch(watched_ = PQsocket(connection_), EPOLLOUT, *this);
 }
@@ -89,9 +91,12 @@ void Gauge::continue_login() {
   poller_.forget(std::exchange(watched_, -1));
   const auto next = PQconnectPoll(connection_);
   if (next == PGRES_POLLING_FAILED) {
-    if (PQconnectionUsedPassword(connection_) != 0)
+    const bool lacks_room = std::string_view(PQerrorMessage(connection_)).contains(":  53300: ");
+    if (!lacks_room && PQconnectionUsedPassword(connection_) != 0)
       tries_former_password_ = !tries_former_password_ && !plan_.account.former_password.empty();
-    return give_up(PQerrorMessage(connection_));
+    give_up(PQerrorMessage(connection_));
+    answer_->lacks_room = lacks_room;
+    return;
   }
   watched_ = PQsocket(connection_);
   poller_.watch(watched_, next == PGRES_POLLING_WRITING ? EPOLLOUT : EPOLLIN, *this);

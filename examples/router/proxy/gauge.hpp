@@ -21,6 +21,7 @@ class Gauge final : Watcher {
     Question question;
     Time asked;
     std::optional<Sighting> seen;  // none: the question has failed
+    bool lacks_room = false;       // the server has refused the login with 53300
   };
 
   // `address` is numeric. `plan` outlives the gauge.
@@ -38,6 +39,7 @@ class Gauge final : Watcher {
   std::optional<Answer> take_answer() { return std::exchange(answer_, std::nullopt); }
   // The time of the next attempt to log in. In the past while no attempt waits.
   Time next_login() const { return next_login_; }
+  bool is_open() const { return stage_ != Stage::closed; }
   void hurry() { next_login_ = {}; }
   // True if the server has long failed to admit the router, or to answer.
   bool is_overdue(Time now) const;

@@ -16,8 +16,8 @@ constexpr Duration longest_verdict = std::chrono::seconds(60);
 constexpr Duration to_notice_crash = std::chrono::seconds(1);
 constexpr int most_broken_restores = 2;
 // The wait for a replica's replay delays the client, so it is short if the session can stay.
-constexpr Duration short_wait_for_replay{100};
-constexpr Duration long_wait_for_replay = std::chrono::seconds(10);
+constexpr Duration short_wait_for_wal{100};
+constexpr Duration long_wait_for_wal = std::chrono::seconds(10);
 constexpr Duration between_restores{20};
 constexpr Duration longest_between_tries = std::chrono::seconds(16);
 constexpr std::size_t longest_parameter = 4 << 20;
@@ -291,20 +291,20 @@ bool Relay::take_restore_result(Restoring& restoring) {
     if (replays() && absence_->ticket) hub_.replay_order.note_answer(clock_now());
     if (replays()) hub_.review_soon();
   } else {
-    await_replay(restoring);
+    await_wal(restoring);
   }
   return true;
 }
 
 // A session must not read older data than it has read before.
-void Relay::await_replay(Restoring& restoring) {
+void Relay::await_wal(Restoring& restoring) {
   if (restoring.dial.backend.state.restore() != SessionState::Restore::behind)
     throw Obstacle(Reason::restore, "the server's module has ignored the state");
 
   restoring.turn.reset();
   restoring.next_request = clock_now() + between_restores;
   if (!restoring.behind_since) restoring.behind_since = clock_now();
-  const auto patience = may_stay() ? short_wait_for_replay : long_wait_for_replay;
+  const auto patience = may_stay() ? short_wait_for_wal : long_wait_for_wal;
   if (clock_now() < *restoring.behind_since + patience) return;
   episode_.next_try = clock_now() + episode_.between_tries;
   episode_.between_tries = std::min(2 * episode_.between_tries, longest_between_tries);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "proxy/relay.hpp"
+#include "proxy/room.hpp"
 
 namespace router::proxy {
 namespace {
@@ -38,7 +39,11 @@ Positions::Wait::Wait(Positions& positions,
 
 void Positions::Wait::update(Time now) {
   need = positions_.need(*station, read);
-  if (need.is_behind() && !behind_since) behind_since = now;
+  // Without a primary, a replica can lack WAL until the failover is over.
+  if (positions_.hub_.plan.routes.write.phase != Phase::serving)
+    behind_since.reset();
+  else if (need.is_behind() && !behind_since)
+    behind_since = now;
 }
 
 std::shared_ptr<Positions::Station> Positions::station(const Endpoint& endpoint,
@@ -161,6 +166,7 @@ void Positions::wake() {
 
 void Positions::take(Station& station, const Gauge::Answer& answer, Time now) {
   has_news_ = true;
+  if (answer.lacks_room) make_room(hub_, station.endpoint, Limit::server, {});
   if (answer.question.of_received) return count_vote(station, answer);
   const auto& seen = answer.seen;
   const bool was_sample = std::exchange(station.is_sampling, false);
@@ -201,7 +207,9 @@ void Positions::tick(Time now) {
                        now < last_read_ + samples_after_read || now < collects_until_;
   std::erase_if(stations_, [&](const auto& entry) {
     const auto& [endpoint, address] = entry.first;
-    return entry.second.use_count() == 1 && (!is_used || !hub_.plan.servers.contains(endpoint) ||
+    // A full primary might not admit the gauge again.
+    const bool stays = is_used || (is_leader(*entry.second) && entry.second->gauge.is_open());
+    return entry.second.use_count() == 1 && (!stays || !hub_.plan.servers.contains(endpoint) ||
                                              hub_.plan.server(endpoint).address != address);
   });
 

@@ -2,7 +2,8 @@
 //
 // How to drive it. A read that need_of() holds back makes a Wait. After each round of the poller, the
 // loop calls wake(), which takes the answers and advances the owners of the waits. It then calls ask(),
-// so one question serves all reads of that round. Without a read, there is no connection and no work.
+// so one question serves all reads of that round. Without reads, no question is sent, and only a
+// connection to the leader stays open.
 #pragma once
 
 #include <list>

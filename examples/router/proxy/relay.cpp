@@ -8,6 +8,7 @@ namespace {
 
 // Only notifications reach the client of a parked session, and they must not delay the hold.
 constexpr std::size_t room_for_notifications = 4 << 20;
+constexpr const char* cancelled_by_user = "canceling statement due to user request";
 
 }  // namespace
 
@@ -175,17 +176,35 @@ void Relay::note_cancel() {
 }
 
 void Relay::cancel_held_request() {
-  if (finished || !remainder_.is_over() || !conversation_.at_safe_point()) return;
+  if (finished || !remainder_.is_over() || conversation_.awaits_ready_for_query()) return;
   try {
     const auto request = next_request();
+    if (!request) return;
     // Without its BEGIN, the next request would commit alone. The protocol lets a cancel have no effect.
-    if (!request || may_begin_transaction(client_.stream->in, backend_.state)) return;
-    remainder_ = {error_message("ERROR", "57014", "canceling statement due to user request"),
-                  message('Z', "I")};
+    if (!conversation_.at_safe_point() ||
+        may_begin_transaction(client_.stream->in, backend_.state)) {
+      if (fresh_ && fresh_->holds_request()) end_with_cancelled(*request);
+      return;
+    }
+    remainder_ = {error_message("ERROR", "57014", cancelled_by_user), message('Z', "I")};
   } catch (const Refusal&) {
     // advance() meets the same message.
   }
   advance();
+}
+
+// The server has not seen the request, so only the end of the session fails its transaction.
+void Relay::end_with_cancelled(const Piece& request) {
+  log_line("WARNING",
+           fmt::format("closed a session of role {} in database {}: its waiting read was cancelled",
+                       client_.identity.user,
+                       client_.identity.database));
+  conversation_.from_client(request);
+  client_.framer.take(request);
+  client_.stream->in.erase(0, request.raw.size());
+  end("57P01",
+      "terminating connection because a waiting read of a transaction was cancelled",
+      Failure{.code = "57014", .text = cancelled_by_user});
 }
 
 void Relay::discard_requests() {

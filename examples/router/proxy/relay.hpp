@@ -44,6 +44,7 @@ class Relay final : public Task {
 
   bool runs_request() const { return is<Relaying>() && conversation_.unanswered(); }
   // Answers a request that the server has not seen with 57014, unless it may begin a transaction.
+  // A read that waits for freshness always gets 57014. In a transaction, its session then ends.
   void cancel_held_request();
   void note_cancel();
   Seats cancels;  // under way to the server
@@ -144,6 +145,7 @@ class Relay final : public Task {
   std::size_t whole_request() const { return lost_ ? longest_journal : buffer_size; }
   bool may_pass();
   void note_passage();
+  void end_with_cancelled(const Piece& request);
   void discard_requests();
   void read_answers();
   void count_wide_buffers();
@@ -193,7 +195,7 @@ class Relay final : public Task {
   static void send_to_new_server(Restoring& restoring, std::string requests);
   bool read_restore_answers(Restoring& restoring);
   bool take_restore_result(Restoring& restoring);
-  void await_replay(Restoring& restoring);
+  void await_wal(Restoring& restoring);
   void adopt_new_server(Restoring& restoring);
   void await_turn(const Restored& restored);
 
