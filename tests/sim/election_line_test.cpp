@@ -140,4 +140,14 @@ TEST_CASE("election: the waiter of 0.5.0 has a place, but no place keeps a free 
   CHECK(crowd.serves(1, 2s));
 }
 
+TEST_CASE("election: a key that only begins like a place is no waiter, and is not deleted") {
+  Crowd crowd(0, 1s);
+  const auto keys = {"leader-nextcloud", "leader-next-run", "leader-next-", "leader-next-1-next"};
+  for (const char* key : keys) crowd.store.put(Scope("jobs"), key, "other");
+  crowd.arrive("a");
+  CHECK(crowd.serves(1, 2s));
+  const auto snapshot = crowd.store.snapshot(Scope("jobs"));
+  for (const char* key : keys) CHECK(snapshot.find(key) != nullptr);
+}
+
 }  // namespace spilo::testing

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <tuple>
 #include <vector>
 
@@ -29,7 +30,6 @@ class WaitingLine {
   // In a store that can only watch the whole scope, this many waiters do so. The others poll.
   static constexpr std::size_t watchers = 3;
 
-  // The prefix includes the key `LOCK-next`, which one waiter of 0.5.0 binds.
   explicit WaitingLine(const std::string& lock) : prefix_(lock + "-next") {}
 
   // The name of a session can have characters that a key must not have.
@@ -39,7 +39,8 @@ class WaitingLine {
 
   PlaceInLine place_of(const SessionId& session, const dcs::Snapshot& snapshot) const {
     std::vector<const dcs::Entry*> line;
-    for (const auto& entry : snapshot.under(prefix_)) line.push_back(&entry);
+    for (const auto& entry : snapshot.under(prefix_))
+      if (is_place(entry.key)) line.push_back(&entry);
     std::ranges::sort(line, {}, [](auto* one) { return std::tie(one->version.era, one->key); });
 
     PlaceInLine out;
@@ -75,6 +76,13 @@ class WaitingLine {
   }
 
  private:
+  // One waiter of 0.5.0 binds the bare prefix. Other keys with this prefix belong to the application.
+  bool is_place(std::string_view key) const {
+    const auto rest = key.substr(prefix_.size());
+    return rest.empty() || (rest.size() > 1 && rest.front() == '-' &&
+                            rest.find_first_not_of("0123456789", 1) == rest.npos);
+  }
+
   std::string prefix_;
   std::optional<dcs::Entry> due_;
   TimePoint due_since_{};

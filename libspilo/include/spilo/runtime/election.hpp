@@ -39,7 +39,7 @@ enum class Released {
 // holder relies on the longer lease until its next renewal. The store then replaces the session, and
 // the holder gets `lost` without `at_risk`. The lock becomes free when the old session expires.
 //
-// Waiters get the lock in their order of arrival. Each has a key that begins with `KEY-next`.
+// Waiters get the lock in their order of arrival. They use the keys `KEY-next` and `KEY-next-DIGITS`.
 //
 // There are two ways to protect work that must not be done twice. Either it ends before the
 // deadline, or it sends the token to the service that it changes. The token grows with each grant
