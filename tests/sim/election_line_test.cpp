@@ -150,4 +150,13 @@ TEST_CASE("election: a key that only begins like a place is no waiter, and is no
   for (const char* key : keys) CHECK(snapshot.find(key) != nullptr);
 }
 
+TEST_CASE("election: each dead waiter keeps a free lock for one grace") {
+  Crowd crowd(0, 1s);
+  for (const char* key : {"leader-next-1", "leader-next-2"})
+    crowd.store.put(Scope("jobs"), key, "dead");
+  crowd.arrive("a");
+  CHECK_FALSE(crowd.serves(1, 5s));
+  CHECK(crowd.serves(1, 2s));
+}
+
 }  // namespace spilo::testing

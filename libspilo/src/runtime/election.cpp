@@ -261,8 +261,9 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
                                     const dcs::Entry* lock,
                                     const PlaceInLine& place) {
     // No change tells that the first waiter has died. Those behind it look, the nearest most often.
-    const Duration limit =
-        place.ahead > 0 ? static_cast<int>(place.ahead) * WaitingLine::grace : longest_wait;
+    // While the lock is free, all of them look after each grace.
+    const int graces = lock == nullptr ? 1 : static_cast<int>(place.ahead);
+    const Duration limit = graces > 0 ? graces * WaitingLine::grace : longest_wait;
     if (key_watch == nullptr) {
       if (waits_in_line && place.ahead >= WaitingLine::watchers)
         co_return std::min(line.next_pause(place.ahead), third());

@@ -15,6 +15,7 @@
 #include "model/keys.hpp"
 #include "os/keeper.hpp"
 #include "runtime/named_election.hpp"
+#include "runtime/waiting_line.hpp"
 #include "spilo/open_store.hpp"
 
 namespace spilo::control {
@@ -107,8 +108,8 @@ class LockRun {
 
     leave();
     if (interrupted_by_ != 0) return exit_of_signal(interrupted_by_);
-    const auto holder = last_holder();
-    if (holder.empty())
+    const auto obstacle = find_obstacle();
+    if (obstacle.empty())
       throw Stop(lock_exit::not_acquired,
                  Reason::store_unavailable,
                  fmt::format("The store has not granted the lock {} in time. Check that the store "
@@ -116,10 +117,7 @@ class LockRun {
                              command_.lock));
     if (command_.quiet) return lock_exit::not_acquired;
     throw Stop(
-        lock_exit::not_acquired,
-        Reason::lock_held,
-        fmt::format(
-            "{} holds the lock {}. The command was not started.", holder.str(), command_.lock));
+        lock_exit::not_acquired, Reason::lock_held, obstacle + ". The command was not started.");
   }
 
  private:
@@ -171,13 +169,21 @@ class LockRun {
     caller_.run_until([&] { return decided() || !election_.leader().empty(); }, store_limit);
   }
 
-  // A waiter does not follow each change of the holder.
-  NodeName last_holder() {
-    const auto known = election_.leader();
-    if (known.empty() || command_.quiet) return known;
+  // Names the holder, or else the first waiter. Empty: neither is known.
+  std::string find_obstacle() {
+    const auto holds = [this](const std::string& name) {
+      return name.empty() ? name : fmt::format("{} holds the lock {}", name, command_.lock);
+    };
+    const std::string known = election_.leader().str();
+    if (!known.empty() && command_.quiet) return holds(known);
+
+    // A waiter does not follow each change of the holder.
     const auto seen = caller_.wait(store_.read(dcs::Freshness::linearizable, caller_.in(1s)));
-    const auto* lock = seen ? seen->find(election_key) : nullptr;
-    return lock != nullptr ? NodeName(lock->value) : known;
+    if (!seen) return holds(known);
+    if (const auto* lock = seen->find(election_key)) return holds(lock->value);
+    const auto* first = WaitingLine(election_key).place_of(SessionId(), *seen).first;
+    if (first == nullptr || first->value == name_of_this_process()) return holds(known);
+    return fmt::format("The lock {} is free, but {} is ahead in line", command_.lock, first->value);
   }
 
   Exit run_command() {
