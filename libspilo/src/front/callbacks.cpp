@@ -73,6 +73,10 @@ void Callbacks::adopt_signal_mask() {
   ::pthread_sigmask(SIG_BLOCK, nullptr, &state_->signal_mask);
 }
 
+void Callbacks::block_signals() {
+  state_->signal_mask = quiet_mask();
+}
+
 void Callbacks::post(std::function<void()> callback) {
   const std::lock_guard lock(state_->mutex);
   if (state_->closed || !callback) return;

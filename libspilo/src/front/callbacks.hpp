@@ -21,6 +21,8 @@ class Callbacks {
   // Lets the callbacks run with the caller's signal mask, because a process or thread that they
   // start inherits it. Call it once, on the program's thread, before the first post().
   void adopt_signal_mask();
+  // In place of adopt_signal_mask(): the callbacks receive none of the program's signals.
+  void block_signals();
   // Queues a callback and returns at once. Any thread can call it. After mute() it does nothing.
   // The callback must own all that it uses, because it can destroy the owner of this object. An
   // exception from it ends the process.

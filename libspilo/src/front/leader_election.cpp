@@ -308,7 +308,7 @@ Expected<void> LeaderElection::start(OnEvent on_event) {
     state.phase = Impl::Phase::started;
     self->on_event = std::make_shared<const OnEvent>(std::move(on_event));
     self->callbacks.adopt_signal_mask();
-    self->alarms.adopt_signal_mask();
+    self->alarms.block_signals();
     self->worker.start([self] { return self->run(); });
     out = {};
   });

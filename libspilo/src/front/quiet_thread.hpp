@@ -23,13 +23,16 @@ class SignalMask {
 
 // A blocked SIGPIPE also makes a write to a closed socket or pipe a plain error. The signals of a
 // crash stay unblocked, so that the program's handlers for them run.
-template <class Function>
-std::thread quiet_thread(Function function) {
+inline sigset_t quiet_mask() noexcept {
   sigset_t all;
   ::sigfillset(&all);
   for (const int crash : {SIGSEGV, SIGBUS, SIGFPE, SIGILL}) ::sigdelset(&all, crash);
+  return all;
+}
 
-  const SignalMask blocked(all);
+template <class Function>
+std::thread quiet_thread(Function function) {
+  const SignalMask blocked(quiet_mask());
   return std::thread(std::move(function));
 }
 
