@@ -84,6 +84,17 @@ TEST_CASE_FIXTURE(Participants, "election: a hold ends before the lock is given 
   }
 }
 
+TEST_CASE_FIXTURE(Participants, "election: no hold begins during a resignation") {
+  auto a = open("a", 4s);
+  must(a.start());
+  const auto hold = must(a.hold(generous));
+  bool refused = false;
+  const std::stop_callback again(hold.ended, [&] { refused = !a.hold(0ms); });
+  must(a.resign(generous));
+  CHECK(refused);
+  CHECK(must(a.hold(generous)).token > hold.token);
+}
+
 TEST_CASE_FIXTURE(Participants, "election: each change of the holder is reported") {
   Journal of_b;
   auto a = open("a");

@@ -54,6 +54,7 @@ struct LeaderElection::Impl {
     TimePoint work_until{};  // when a hold ends without a renewal
     std::stop_source hold{std::nostopstate};
     std::uint64_t hold_token = 0;
+    int resignations = 0;  // running calls of resign()
   };
 
   ~Impl() { worker.close(); }
@@ -146,7 +147,7 @@ struct LeaderElection::Impl {
 
   // The token if work may go on, else 0.
   std::uint64_t token_for_work(const State& state) const {
-    return worker.clock().now() < state.work_until ? token(state) : 0;
+    return state.resignations == 0 && worker.clock().now() < state.work_until ? token(state) : 0;
   }
 
   // Waits until `token_in` gives a token.
@@ -179,8 +180,10 @@ struct LeaderElection::Impl {
   // Reads the clock, so the work ends even if the worker's thread hangs. The waits are short, because
   // their timer stands still while the machine is suspended.
   void end_in_time(std::uint64_t grant, std::stop_source source) const {
+    // resign() and stop() end the hold themselves, so that its callbacks run before the release.
     const auto is_over = [&](const State& state) {
-      return token_for_work(state) != grant || source.stop_requested();
+      return state.token != grant || worker.clock().now() >= state.work_until ||
+             source.stop_requested();
     };
     for (auto state = shown.get(); !is_over(state);)
       state = shown.wait(std::min<Duration>(state.work_until - worker.clock().now(), 1s), is_over);
@@ -329,6 +332,8 @@ Expected<std::uint64_t> LeaderElection::Impl::await(std::uint64_t (Impl::*token_
   if (state.phase == Phase::opened)
     return Failure{Code::invalid_argument, "the election has not begun; call start() first"};
   if (state.phase == Phase::stopped) return Failure{Code::cancelled, "the election was stopped"};
+  if (token(state) != 0 && state.resignations > 0)
+    return Failure{Code::timed_out, "this participant is giving up the lock"};
   if (token(state) != 0)
     return Failure{Code::timed_out,
                    store.description + " has not renewed the lease in time, so it may soon expire",
@@ -392,11 +397,15 @@ Expected<void> LeaderElection::resign(TimeLimit limit) {
   if (!impl) return front::closed();
   if (handle->cancelled) return front::cancelled_early();
 
-  impl->end_hold();
-  return impl->worker.call<void>(
-      limit,
-      [self = impl.get()](TimePoint deadline) { return self->resign(deadline); },
-      &handle->cancelled);
+  const auto self = impl.get();
+  self->shown.change([](Impl::State& state) { ++state.resignations; });
+  self->end_hold();
+  auto released = self->worker.call<void>(
+      limit, [self](TimePoint deadline) { return self->resign(deadline); }, &handle->cancelled);
+  // A call that was given up can have begun. The worker's thread drops the token before this runs.
+  self->worker.post(
+      [self] { self->shown.change([](Impl::State& state) { --state.resignations; }); });
+  return released;
 }
 
 Expected<void> LeaderElection::stop(TimeLimit limit) {
