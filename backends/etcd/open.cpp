@@ -34,7 +34,7 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   options.password = section.text("password");
   options.tls = tls_of(section);
   options.seed = request.seed;
-  options.in_crowd = request.client.empty() && !request.must_exist;  // neither a node nor a tool
+  options.in_crowd = request.in_crowd;
   options.logger = request.log;
   out.feed = [options](dcs::FeedReader& reader) { return make_feed(reader, options); };
 

@@ -35,6 +35,8 @@ struct StoreRequest {
   // For an operator's tool, whose reads must create nothing. sqlite: a missing or empty file is an error.
   // kubernetes: see Options::passive_reads.
   bool must_exist = false;
+  // For one of many waiters for a lock. etcd: an overdue call is repeated later, to spare a busy server.
+  bool in_crowd = false;
 };
 
 struct OpenedStore {

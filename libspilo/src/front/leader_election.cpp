@@ -242,6 +242,7 @@ Expected<LeaderElection> LeaderElection::open(const std::string& store,
   StoreRequest request;
   request.options = std::move(*where);
   request.options.scope = Scope(election);
+  request.in_crowd = true;
   request.seed = std::hash<std::string>{}(self);
   auto impl = std::make_shared<Impl>();
   const auto opened = impl->worker.call<void>(

@@ -49,6 +49,7 @@ OpenedStore open_lock_store(Caller& caller, config::StoreOptions options, const 
   StoreRequest request;
   request.options = std::move(options);
   request.options.scope = Scope(lock_scope_prefix + lock);
+  request.in_crowd = true;
   request.seed = std::hash<std::string>{}(name_of_this_process());
   auto opened = open_store(caller.io().get_executor(), caller.clock(), request);
   if (!opened) throw Stop(lock_exit::error, "The store can't be opened: " + opened.error().text());
