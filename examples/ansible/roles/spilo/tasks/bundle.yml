@@ -1,4 +1,11 @@
 ---
+# `any_errors_fatal` can miss a failure in a block that has `always`.
+- name: Stop if another machine has failed
+  ansible.builtin.assert:
+    that: ansible_play_hosts | length == ansible_play_hosts_all | length
+    fail_msg: "Repair {{ ansible_play_hosts_all | difference(ansible_play_hosts) | join(', ') }}."
+    quiet: true
+
 - name: Install this machine's bundle
   block:
     # The bundle has secrets. It goes through standard input into memory, and is never logged.

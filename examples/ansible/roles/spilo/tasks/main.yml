@@ -41,9 +41,10 @@
       ansible.builtin.apt: {deb: /var/cache/spilo.deb, install_recommends: false}
 
 # The running machines must admit a new one before it starts, and a router needs its cluster.
-- name: Install the bundles of the running nodes
-  ansible.builtin.import_tasks: bundle.yml
-  when: spilo_is_node and spilo_record.stat.exists
+- name: Install the bundles of the running nodes, one after the other
+  ansible.builtin.include_tasks: bundle.yml
+  loop: "{{ groups.spilo_nodes }}"
+  when: item == inventory_hostname and spilo_record.stat.exists
 
 - name: Install the bundles of the new nodes
   ansible.builtin.import_tasks: bundle.yml
