@@ -299,8 +299,10 @@ void add_handovers(Builder& make) {
       ->check([](const std::string& zone) { return zone.empty() ? "name a zone" : ""; })
       ->excludes(candidate);
   planned.add_option("--scheduled", v.scheduled, "a timestamp, or now")->type_name("WHEN");
-  planned.add_flag(
+  auto* spares = planned.add_flag(
       "--no-terminate", v.no_terminate, "give up instead of terminating a long transaction");
+  planned.add_flag("--terminate", v.terminate, "the routers do not run terminated work again")
+      ->excludes(spares);
   make.dry_run(planned);
   make.force(planned);
   make.no_wait(planned);

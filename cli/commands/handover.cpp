@@ -130,6 +130,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   do {
     if (leader != nullptr) work.await(*leader);
     request.spare_ddl = work.for_agent() == Spares::ddl;
+    request.terminate = options.terminate;
     outcome = hand_over(cluster, picture, request);
   } while (leader != nullptr && work.must_repeat(*leader, outcome));
   app.result().add(outcome);

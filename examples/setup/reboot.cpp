@@ -138,8 +138,9 @@ std::string hand_over(const Record& record,
   fmt::print("switch  over from {}\n", record.name);
   Words command = {"spiloctl", "-c", file, "switchover", "--leader", record.name, "--force"};
   // This wait is for work that has only just begun. It must end before the place in the queue.
-  if (!options.terminate)
-    command.push_back(fmt::format("--wait={}", std::min(options.wait_seconds, 60)));
+  command.push_back(options.terminate
+                        ? "--terminate"
+                        : fmt::format("--wait={}", std::min(options.wait_seconds, 60)));
   if (options.no_terminate) command.emplace_back("--no-terminate");
   auto terminated = terminated_by(record.name, [&] {
     const auto outcome = run_as_postgres(command);

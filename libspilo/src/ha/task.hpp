@@ -54,14 +54,16 @@ enum class StopMode {
 // How a stop treats the clients of the server.
 enum class HoldMode {
   usual,         // routers hold new transactions, and the stop terminates long ones
+  terminate,     // the same, and the routers do not run the terminated work again
   upgrade,       // the same, for the longer outage of a major upgrade
   no_terminate,  // a long transaction ends the task with `cancelled`, and the server keeps running
   spare_ddl,     // the same, but only for a schema change or an index build
   none,          // the stop is not planned, and must not wait
 };
 
-constexpr HoldMode hold_mode(bool no_terminate, bool spare_ddl) noexcept {
-  return no_terminate ? HoldMode::no_terminate : spare_ddl ? HoldMode::spare_ddl : HoldMode::usual;
+constexpr HoldMode hold_mode(bool no_terminate, bool spare_ddl, bool terminate) noexcept {
+  if (no_terminate) return HoldMode::no_terminate;
+  return spare_ddl ? HoldMode::spare_ddl : terminate ? HoldMode::terminate : HoldMode::usual;
 }
 
 // The server that a replica gets its WAL from.

@@ -117,6 +117,7 @@ struct FailoverRequest {  // key `failover`; cleared by writing {}
   // For a switchover: the leader gives up instead of terminating a long transaction. libspilo only.
   bool no_terminate = false;
   bool spare_ddl = false;  // the same, but only for DDL; libspilo only
+  bool terminate = false;  // the routers must not run the terminated work again; libspilo only
   bool requested() const noexcept { return !leader.empty() || !candidate.empty(); }
   bool operator==(const FailoverRequest&) const = default;
 };

@@ -223,6 +223,7 @@ FailoverRequest parse_failover(std::string_view text) {
     out.led_by = NodeName(parsed->get_string("led_by"));
   out.no_terminate = !out.leader.empty() && parsed->get_bool("no_terminate");
   out.spare_ddl = !out.leader.empty() && parsed->get_bool("spare_ddl");
+  out.terminate = !out.leader.empty() && parsed->get_bool("terminate");
   const auto* when = parsed->find("scheduled_at");
   if (when == nullptr || when->is_null()) return out;
   const auto* when_text = when->as_string();
@@ -241,6 +242,7 @@ std::string dump_failover(const FailoverRequest& request) {
   if (!request.led_by.empty()) out.set("led_by", request.led_by.str());
   if (request.no_terminate) out.set("no_terminate", true);
   if (request.spare_ddl) out.set("spare_ddl", true);
+  if (request.terminate) out.set("terminate", true);
   if (request.requested() && request.scheduled_at)
     out.set("scheduled_at", dump_wall_time(*request.scheduled_at));
   return json::dump(out);

@@ -355,8 +355,12 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
 
   Outcome outcome;
   if (switchover) {
-    outcome = co_await operations_.switchover(
-        std::move(leader), std::move(candidate), std::move(scheduled_at), no_terminate, spare_ddl);
+    outcome = co_await operations_.switchover(std::move(leader),
+                                              std::move(candidate),
+                                              std::move(scheduled_at),
+                                              no_terminate,
+                                              spare_ddl,
+                                              document.get_bool("terminate"));
   } else {
     NodeName led_by(document.get_string("led_by"));
     outcome = co_await operations_.failover(

@@ -144,7 +144,7 @@ Body read_body(const Request& request, Body::Rule rule) {
 }
 
 std::optional<Outcome> problem_of_hold(const json::Value& document) {
-  for (const char* key : {"no_terminate", "spare_ddl"})
+  for (const char* key : {"no_terminate", "spare_ddl", "terminate"})
     if (const auto* flag = document.find(key);
         flag != nullptr && !flag->is_null() && !flag->is_bool())
       return Outcome(400, fmt::format("{} must be true or false, not {}", key, flag->type_name()));
@@ -167,7 +167,9 @@ std::optional<Outcome> read_restart(const json::Value& document,
   auto problem = read_filters(document, order);
   if (!problem) problem = problem_of_hold(document);
   if (problem) return problem;
-  order.hold = ha::hold_mode(document.get_bool("no_terminate"), document.get_bool("spare_ddl"));
+  // A restart that spares no work is what --terminate sends.
+  order.hold =
+      ha::hold_mode(document.get_bool("no_terminate"), document.get_bool("spare_ddl"), true);
   if (const auto* schedule = document.find("schedule");
       schedule != nullptr && !schedule->is_null()) {
     const auto* text = schedule->as_string();

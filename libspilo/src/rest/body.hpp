@@ -57,7 +57,7 @@ std::optional<Outcome> read_restart(const json::Value& document,
                                     WallTime now,
                                     ha::OperatorRequest& order);
 
-// Refuses the keys `no_terminate` and `spare_ddl` unless they are true or false.
+// Refuses the keys `no_terminate`, `spare_ddl` and `terminate` unless they are true or false.
 std::optional<Outcome> problem_of_hold(const json::Value& document);
 
 }  // namespace spilo::rest

@@ -180,7 +180,8 @@ constexpr std::array table = {
           "hands over from `leader`, to `candidate` or to the best member of the zone `site` if "
           "given, now or later (`scheduled_at`); with "
           "`no_terminate`, gives up instead of terminating a long transaction, and with "
-          "`spare_ddl` instead of terminating DDL",
+          "`spare_ddl` instead of terminating DDL; with `terminate`, the routers do not run the "
+          "terminated work again",
           "200, 202, 400, 412, 422, 503"},
     Route{"DELETE",
           "switchover",

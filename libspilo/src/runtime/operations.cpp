@@ -137,6 +137,7 @@ struct Operations::Request {
   NodeName led_by;      // the leader that the operator has seen
   bool no_terminate = false;
   bool spare_ddl = false;
+  bool terminate = false;
   dcs::Version written;
   std::uint64_t record = 0;  // number of the board's last decision before the request
   TimePoint started{};
@@ -219,13 +220,15 @@ asio::awaitable<Outcome> Operations::switchover(NodeName leader,
                                                 NodeName candidate,
                                                 std::string scheduled_at,
                                                 bool no_terminate,
-                                                bool spare_ddl) {
+                                                bool spare_ddl,
+                                                bool terminate) {
   Request request;
   request.leader = std::move(leader);
   request.candidate = std::move(candidate);
   request.scheduled_text = std::move(scheduled_at);
   request.no_terminate = no_terminate;
   request.spare_ddl = spare_ddl;
+  request.terminate = terminate;
   return change_leader(std::move(request));
 }
 
@@ -387,6 +390,7 @@ asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& reque
   value.scheduled_at = request.scheduled_at;
   value.no_terminate = request.no_terminate;
   value.spare_ddl = request.spare_ddl;
+  value.terminate = request.terminate;
   std::string text = codec::dump_failover(value);
   const std::optional<dcs::Version> unconditional;
   const std::optional<LeaderKey> no_fence;

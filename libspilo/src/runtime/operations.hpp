@@ -86,12 +86,13 @@ class Operations {
   // 202.
   // Without it, the operation waits for the result. 200: another node holds the lock. 503: the
   // leader has refused. 503 with "status unknown": there was no result after 2*max(10, loop_wait)
-  // seconds. For `no_terminate` and `spare_ddl`, see FailoverRequest.
+  // seconds. For the last three parameters, see FailoverRequest.
   boost::asio::awaitable<Outcome> switchover(NodeName leader,
                                              NodeName candidate,
                                              std::string scheduled_at,
                                              bool no_terminate,
-                                             bool spare_ddl = false);
+                                             bool spare_ddl = false,
+                                             bool terminate = false);
   // Promotes `candidate`, with or without a current leader. If `leader` is given, this is a
   // switchover. `led_by` is the leader that the operator has seen. 412: that node no longer leads.
   boost::asio::awaitable<Outcome> failover(NodeName leader,

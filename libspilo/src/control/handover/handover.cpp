@@ -18,14 +18,22 @@ namespace {
 using namespace std::chrono_literals;
 
 std::string body_of(const HandoverRequest& request) {
-  const auto& [switchover, leader, candidate, at, limit, no_wait, no_terminate, spare_ddl] =
-      request;
+  const auto& [switchover,
+               leader,
+               candidate,
+               at,
+               limit,
+               no_wait,
+               no_terminate,
+               spare_ddl,
+               terminate] = request;
   json::Value out = json::Value::object();
   if (!candidate.empty()) out.set("candidate", candidate);
   if (!leader.empty()) out.set(switchover ? "leader" : "led_by", leader);
   if (at) out.set("scheduled_at", codec::dump_wall_time(*at));
   if (no_terminate) out.set("no_terminate", true);
   if (spare_ddl) out.set("spare_ddl", true);
+  if (terminate) out.set("terminate", true);
   return json::dump(out, json::Style::spaced);
 }
 
@@ -285,6 +293,7 @@ class Handover {
     wanted.scheduled_at = request_.at;
     wanted.no_terminate = request_.no_terminate;
     wanted.spare_ddl = request_.spare_ddl;
+    wanted.terminate = request_.terminate;
     const auto written = caller_.wait(cluster_.store().write(keys::failover,
                                                              codec::dump_failover(wanted),
                                                              now.view.failover.version,

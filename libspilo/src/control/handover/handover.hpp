@@ -17,6 +17,7 @@ struct HandoverRequest {
   bool no_wait = false;       // return as soon as the cluster has the request
   bool no_terminate = false;  // see FailoverRequest
   bool spare_ddl = false;     // the same
+  bool terminate = false;     // the same
 
   std::string action() const { return switchover ? "switchover" : "failover"; }
   std::string Action() const { return switchover ? "Switchover" : "Failover"; }

@@ -202,7 +202,8 @@ class RollingRestart {
                        {.leader = now_.leader,
                         .candidate = step.member,
                         .no_terminate = work_.for_agent() == Spares::all,
-                        .spare_ddl = work_.for_agent() == Spares::ddl});
+                        .spare_ddl = work_.for_agent() == Spares::ddl,
+                        .terminate = work_.for_agent() == Spares::nothing});
     if (step.kind == Kind::renew && request_.renewal.renew)
       return request_.renewal.renew(step.member);
 

@@ -180,7 +180,9 @@ bool switchover(Plan& plan) {
     return plan.say("switchover: waiting for the candidate: {}", why);
   }
   if (waits_for_promise(plan, *candidates.best) || waits_for_store(plan, name)) return true;
-  hand_over(plan, request.candidate, hold_mode(request.no_terminate, request.spare_ddl));
+  hand_over(plan,
+            request.candidate,
+            hold_mode(request.no_terminate, request.spare_ddl, request.terminate));
   return plan.say("{}: demoting myself, {} can lead",
                   request.leader.empty() ? "manual failover" : "switchover",
                   next_leader(plan, *candidates.best));

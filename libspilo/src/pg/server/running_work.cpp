@@ -122,12 +122,17 @@ Async<RunningWork> WorkCheck::running_work(TimePoint deadline) {
   co_return out;
 }
 
+TimePoint WorkCheck::deadline_in(Duration limit) const {
+  const auto deadline = server_.clock.now() + limit;
+  return server_.postmaster.is_standby()
+             ? deadline
+             : std::min<TimePoint>(deadline, server_.may_write_until - 500ms);
+}
+
 // A server that does not answer is stopped: a restart is its cure.
 Async<std::string> WorkCheck::check(Spares spares) {
-  auto deadline = server_.clock.now() +
-                  (spares == Spares::nothing ? Duration(500ms) : server_.options.answer_limit);
-  if (!server_.postmaster.is_standby())
-    deadline = std::min<TimePoint>(deadline, server_.may_write_until - 500ms);
+  const auto deadline =
+      deadline_in(spares == Spares::nothing ? Duration(500ms) : server_.options.answer_limit);
   if (deadline <= server_.clock.now()) co_return std::string();
 
   const auto work = co_await running_work(deadline);
@@ -156,6 +161,9 @@ Async<void> WorkCheck::drain(Hold* hold, ha::HoldMode mode, PostmasterFile file)
 
   const auto work = co_await check(spares);
   if (work.has_error()) co_return work.error();
+  // The module tells each router's session. A server that does not answer is stopped anyway.
+  if (mode == ha::HoldMode::terminate || mode == ha::HoldMode::upgrade)
+    std::ignore = co_await server_.session.ask("SET spilo.terminate_work = on", deadline_in(2s));
   const auto& sessions = hold->closed_sessions();
   ++stops.done;
   stops.terminated = *work + (work->empty() || sessions.empty() ? "" : "; ") + sessions;

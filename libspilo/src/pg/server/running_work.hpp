@@ -22,6 +22,8 @@ class WorkCheck {
   PlannedStops stops;
 
  private:
+  // On a primary, it lies before the end of the lease.
+  TimePoint deadline_in(Duration limit) const;
   Duration long_after() const;
 
   const Hold::Server& server_;
