@@ -56,7 +56,8 @@ std::string terminated_by(const std::string& name, const std::function<void()>& 
   OwnMember node(name);
   node.work.await(node.own);
   stop();
-  node.work.must_repeat(node.own, {});
+  control::Report done;
+  node.work.must_repeat(node.own, done);
   return node.work.terminated();
 } catch (const control::Stop& problem) {
   fail("this machine was not rebooted: {}", problem.message());

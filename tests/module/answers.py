@@ -368,8 +368,8 @@ def test_router_session_signals_and_notifies_without_standby() -> None:
         found = 0
         while (answer := request.client.receive())[0] != "Z":
             assert answer[0] != "E", answer
-            if answer[0] == "~" and answer[1][-15] == 11:
-                found = answer[1][-2]
+            if answer[0] == "~" and answer[1][-16] == 11:
+                found = answer[1][-3]
         return found
 
     set_gate("open")

@@ -126,7 +126,7 @@ def test_listener_gets_last_notifications_of_shutdown() -> None:
     until(lambda: not (answers.primary.data / "postmaster.pid").exists(), "the stop")
     answers.primary.start()
     sent = set(answers.primary.own.ask("TABLE sent").split(","))
-    expect("0" in sent and b"s" in words, True, words)
+    expect("0" in sent and b"sr" in words, True, words)
     for listener, word in zip(listeners, words):
         expect(word == b"c" or set(listener.notifications) == sent, True, listener.notifications)
 
