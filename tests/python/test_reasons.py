@@ -127,7 +127,7 @@ class ReasonsTest(Case):
             store.commit()
 
     def put_members(self, url: str, **more: object) -> None:
-        both = {
+        both: dict[str, object] = {
             "conn_url": "postgres://127.0.0.1:5432/postgres",
             "api_url": f"{url}/patroni",
             "state": "running",
@@ -136,7 +136,7 @@ class ReasonsTest(Case):
             "scheduled_restart": {"schedule": LATER.isoformat()},
         }
         self.put("members/n1", {**both, "role": "primary"})
-        replica = {"role": "replica", "replication_state": "streaming"}
+        replica: dict[str, object] = {"role": "replica", "replication_state": "streaming"}
         self.put("members/n2", {**both, **replica, **more})
 
     def fails(self, reason: str, call: Callable[[], object], name: str = "") -> None:

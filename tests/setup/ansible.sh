@@ -2,8 +2,8 @@
 
 # In place of ssh: its last arguments are the address and the command.
 write_transport() {
-  cat >transport <<'END'
-#!/bin/bash
+  echo '#!/bin/bash' >transport
+  cat >>transport <<'END'
 address=${*: -2:1}
 systemd=$(pgrep -x systemd -P "$(pgrep -P "$(<"${0%/*}/supervisor${address##*.}")")") || exit 255
 exec nsenter --target "$systemd" --all env -i -C /root PATH=/usr/sbin:/usr/bin sh -c "${*: -1}"

@@ -25,7 +25,7 @@ Known usual() {
   return known;
 }
 
-std::string shown(const Result<std::optional<Plan>>& plan) {
+std::string shown(const Result<std::optional<zookeeper::Plan>>& plan) {
   if (plan.has_error()) return "refused: " + plan.error().text();
   if (!*plan) return "look";
   std::string out;
