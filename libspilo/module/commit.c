@@ -60,6 +60,7 @@ static void begin_commit(bool is_real) {
   commit_began = lease_clock();
   has_rows = is_real && SyncRepRequested();
   outlasts = has_rows && commits_need_standbys();
+  note_waiting_commit(outlasts);
   committing = true;
 }
 
@@ -69,6 +70,7 @@ static bool end_commit(XLogRecPtr end) {
   committing = false;
   const bool was_cancelled = cancelled;
   if (terminated) end_unconfirmed_commit(end);
+  note_waiting_commit(false);
   if (dismissed) {
     whereToSendOutput = DestNone;
     raise(SIGTERM);

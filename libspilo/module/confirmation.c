@@ -31,10 +31,11 @@
 
 // Writers are rare, and hold AddinShmemInitLock.
 static struct Unconfirmed {
-  volatile XLogRecPtr end;  // of the visible commits that no standby may have
-  pg_atomic_uint32 ending;  // such commits whose end is not known yet
-  volatile bool is_noted;   // false: the server has only started, and no commit was interrupted
-  TimeLineID timeline;      // of the server's own WAL at the start
+  volatile XLogRecPtr end;   // of the visible commits that no standby may have
+  pg_atomic_uint32 ending;   // such commits whose end is not known yet
+  pg_atomic_uint32 waiting;  // commits that wait for the standbys
+  volatile bool is_noted;    // false: the server has only started, and no commit was interrupted
+  TimeLineID timeline;       // of the server's own WAL at the start
 }* unconfirmed;
 
 XLogRecPtr end_of_flushed_wal(void) {
@@ -91,10 +92,24 @@ void end_unconfirmed_commit(XLogRecPtr end) {
   pg_atomic_fetch_sub_u32(&unconfirmed->ending, 1);
 }
 
+void note_waiting_commit(bool waits) {
+  static bool is_counted;
+  if (waits == is_counted || (!waits && ProcDiePending && !PostmasterIsAliveInternal())) return;
+  is_counted = waits;
+  pg_atomic_fetch_add_u32(&unconfirmed->waiting, waits ? 1 : -1);
+}
+
+// A waiting commit sees the end of the postmaster on a pipe. The cheap check needs a signal, which the
+// kernel sends only after it has closed that pipe.
+static bool is_postmaster_alive(void) {
+  return pg_atomic_read_u32(&unconfirmed->waiting) > 0 ? PostmasterIsAliveInternal()
+                                                       : PostmasterIsAlive();
+}
+
 // The end of the postmaster ends the wait of each commit, without a signal.
 static bool commits_are_ending(void) {
   pg_read_barrier();
-  const bool are_ending = pg_atomic_read_u32(&unconfirmed->ending) > 0 || !PostmasterIsAlive();
+  const bool are_ending = pg_atomic_read_u32(&unconfirmed->ending) > 0 || !is_postmaster_alive();
   pg_read_barrier();
   return are_ending;
 }
@@ -145,6 +160,7 @@ void attach_confirmation(void) {
   if (found) return;
   *unconfirmed = (struct Unconfirmed){};
   pg_atomic_init_u32(&unconfirmed->ending, 0);
+  pg_atomic_init_u32(&unconfirmed->waiting, 0);
 
   // A base backup and a rewind copy the note and the control file of another server.
   if (access(BACKUP_LABEL_FILE, F_OK) == 0) {

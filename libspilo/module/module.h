@@ -91,6 +91,8 @@ extern bool commits_need_standbys(void);
 extern bool commits_are_confirmed(void);
 // Whether a crash or a stop may have interrupted a commit that no standby has confirmed since.
 extern bool has_unconfirmed_commits(void);
+// Call this before the wait of a commit, and again when its rows are visible.
+extern void note_waiting_commit(bool waits);
 // A commit is about to become visible without a confirmation. A signal handler may call the first
 // function. The second one follows when the commit's WAL is flushed.
 extern void begin_unconfirmed_commit(void);
