@@ -1,5 +1,6 @@
 #include "leaderless.hpp"
 
+#include <condition_variable>
 #include <mutex>
 #include <thread>
 
@@ -43,6 +44,7 @@ std::optional<proxy::Leaderless> leaderless_in(const spilo::json::Value* value, 
 struct LeaderlessWatch::Shared {
   StoreSource source;
   std::function<void()> on_answer;
+  std::condition_variable changed;
   std::mutex mutex;  // for the members below
   bool is_wanted = false, runs = false;
   std::optional<proxy::Leaderless> last;
@@ -56,7 +58,7 @@ LeaderlessWatch::LeaderlessWatch(StoreSource source, std::function<void()> on_an
 
 void LeaderlessWatch::set_wanted(bool is_wanted) {
   const std::lock_guard lock(shared_->mutex);
-  shared_->is_wanted = is_wanted;
+  if (std::exchange(shared_->is_wanted, is_wanted) != is_wanted) shared_->changed.notify_one();
   // The destructor can't wait for the thread, because a DNS lookup can't be interrupted.
   if (is_wanted && !std::exchange(shared_->runs, true))
     std::thread([shared = shared_] { run(*shared); }).detach();
@@ -88,12 +90,10 @@ void LeaderlessWatch::run(Shared& shared) {
       pause = after_failed_store_read;
     }
 
-    {
-      const std::lock_guard lock(shared.mutex);
-      if (!(shared.runs = shared.is_wanted)) return;
-      if (std::exchange(shared.last, basis) != basis) shared.on_answer();
-    }
-    std::this_thread::sleep_until(asked + pause);
+    std::unique_lock lock(shared.mutex);
+    if (shared.is_wanted && std::exchange(shared.last, basis) != basis) shared.on_answer();
+    shared.changed.wait_until(lock, asked + pause, [&] { return !shared.is_wanted; });
+    if (!(shared.runs = shared.is_wanted)) return;
   }
 }
 
