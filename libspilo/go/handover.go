@@ -38,6 +38,7 @@ type SwitchoverOptions struct {
 	NoTerminate bool   // Fail instead of terminating a long transaction.
 	Site        string // Without a candidate: choose the best member of this zone.
 	OnPhase     func(Phase)
+	Terminate   bool // The routers do not run the terminated work again.
 }
 
 // Switchover moves the lock from a healthy leader to candidate, or to the best member if candidate
@@ -46,7 +47,8 @@ func (c *Client) Switchover(
 	ctx context.Context, candidate string, o SwitchoverOptions,
 ) (leader string, err error) {
 	err = c.handle.call(ctx, func(h cClient, k *call) C.int {
-		options := k.options("no_terminate", switchOption(o.NoTerminate), "site", o.Site)
+		options := k.options("no_terminate", switchOption(o.NoTerminate), "site", o.Site,
+			"terminate", switchOption(o.Terminate))
 		return C.spilo_client_switchover_with(h, k.optional(o.Leader), k.optional(candidate),
 			options, onPhase, k.phases(o.OnPhase), k.limit(toChange), k.textInto(&leader), k.error)
 	})

@@ -35,6 +35,7 @@ TEST_CASE("Client and the C interface have each cluster operation of spiloctl") 
       BY_CALL("version", versions(), versions),
       BY_CALL("switchover", switchover(), switchover),
       BY_CALL("switchover --no-terminate", switchover("", {.no_terminate = true}), switchover_with),
+      BY_FIELD("switchover --terminate", HandoverOptions::terminate),
       BY_CALL("switchover --site", switchover("", {.site = "b"}), switchover_with),
       BY_CALL("switchover --scheduled", schedule_switchover({}), schedule_switchover),
       BY_CALL("failover", failover("n2"), failover),

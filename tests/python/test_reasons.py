@@ -119,7 +119,8 @@ class ReasonsTest(Case):
         self.put_members(f"http://{self.address}")
 
     def put(self, key: str, value: object) -> None:
-        with contextlib.closing(sqlite3.connect(f"{self.directory}/store.db", PATIENCE)) as store:
+        path = f"{self.directory}/store.db"
+        with contextlib.closing(sqlite3.connect(path, timeout=PATIENCE)) as store:
             store.execute("DELETE FROM keys WHERE key = ?", [key])
             if value is not None:
                 text = value if isinstance(value, str) else json.dumps(value)
@@ -135,7 +136,7 @@ class ReasonsTest(Case):
             "sets_defaults": True,
             "scheduled_restart": {"schedule": LATER.isoformat()},
         }
-        self.put("members/n1", {**both, "role": "primary"})
+        self.put("members/n1", both | {"role": "primary"})
         replica: dict[str, object] = {"role": "replica", "replication_state": "streaming"}
         self.put("members/n2", {**both, **replica, **more})
 

@@ -18,6 +18,8 @@ int spilo_client_from_url(const char*, const char*, const char* const*, spilo_cl
 void spilo_client_close(spilo_client*);
 int spilo_client_state(spilo_client*, int64_t, spilo_state**, char**);
 void spilo_state_free(spilo_state*);
+int spilo_client_wait(spilo_client*, const char* const*, int64_t, spilo_state**, char**);
+int spilo_client_plan(spilo_client*, const char*, const char* const*, int64_t, char**, char**);
 int spilo_client_watch(spilo_client*, spilo_on_change, void*, spilo_watch**, char**);
 void spilo_watch_close(spilo_watch*);
 int spilo_changes_open(spilo_changes**, char**);
@@ -102,6 +104,7 @@ int spilo_election_start(spilo_election*, spilo_on_event, void*, char**);
 int spilo_election_wait_for_lock(spilo_election*, int64_t, uint64_t*, char**);
 uint64_t spilo_election_token(spilo_election*);
 int64_t spilo_election_time_left(spilo_election*);
+int spilo_election_hold(spilo_election*, int64_t, uint64_t*, int*, char**);
 int spilo_election_leader(spilo_election*, int64_t, char**, char**);
 int spilo_election_resign(spilo_election*, int64_t, char**);
 int spilo_election_stop(spilo_election*, int64_t, char**);

@@ -82,6 +82,8 @@ struct HandoverOptions {
   bool no_terminate = false;
   /// For a switchover without a candidate: choose the best member of this zone. Empty: of any zone.
   std::string site = {};
+  /// For a switchover: the routers do not run the terminated work again.
+  bool terminate = false;
 };
 
 /// How a restart or an upgrade treats running work. By default it waits for DDL, and for the dumps

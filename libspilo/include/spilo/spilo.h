@@ -371,6 +371,7 @@ void spilo_versions_free(spilo_versions* versions);
 
 /// Like spilo_client_switchover(). `options` is null, or has names and values in turn and then null.
 /// With `no_terminate` set to `1`, the call fails instead of terminating a long transaction.
+/// With `terminate` set to `1`, the routers do not run the terminated work again (since 0.6.0).
 /// With `site` and no `candidate`, the best member of that zone becomes the leader (since 0.4.0).
 int spilo_client_switchover_with(spilo_client* client,
                                  const char* leader,

@@ -254,6 +254,7 @@ class Client(Caller):
         *,
         leader: str | None = None,
         no_terminate: bool = False,
+        terminate: bool = False,
         site: str | None = None,
         on_phase: OnPhase | None = None,
         timeout: float | None = 30,
@@ -262,9 +263,10 @@ class Client(Caller):
 
         With `leader`, the call does nothing if another member leads: set it if you repeat a call.
         With `no_terminate`, the call fails instead of terminating a long transaction.
+        With `terminate`, the routers do not run the terminated work again.
         With `site` instead of `candidate`, the best member of that zone becomes the leader.
         """
-        wishes = options([("no_terminate", no_terminate), ("site", site)])
+        wishes = options([*_work(no_terminate, terminate, None), ("site", site)])
         return self._change(
             c.client_switchover_with, leader, candidate, wishes, on_phase=on_phase, timeout=timeout
         )

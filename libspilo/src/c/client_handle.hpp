@@ -91,6 +91,8 @@ inline bool read_work_option(WorkOptions& work, const std::string& name, const s
 inline bool read_option(HandoverOptions& out, const std::string& name, const std::string& value) {
   if (name == "no_terminate")
     out.no_terminate = option_is_on(name, value);
+  else if (name == "terminate")
+    out.terminate = option_is_on(name, value);
   else if (name == "site")
     out.site = value;
   else

@@ -51,6 +51,7 @@ control::HandoverRequest request_of(ClientCall& call,
     control::require_leader_is(call.cluster, call.picture.view, options.leader);
   auto request = checked_request(call, switchover, candidate, options.site);
   request.no_terminate = switchover && options.no_terminate;
+  request.terminate = switchover && options.terminate;
   return request;
 }
 
