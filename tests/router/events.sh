@@ -109,7 +109,12 @@ step_router_fails() { SESSIONS_END=1 under_load inf break_routers; }
 
 # ---- faults -------------------------------------------------------------------------------------
 
-freeze_node() { { echo "${SPILOD[$1]}" && guard_pid "$1" && server_pids "$1"; } | xargs kill -STOP; }
+freeze_node() {
+  local others
+  others=$(guard_pid "$1" && server_pids "$1")
+  kill -STOP "${SPILOD[$1]}" || return
+  xargs kill -STOP <<<"$others" 2>/dev/null || : # a backend can have ended meanwhile
+}
 cut_node() { cut "$1" "$NETWORK_OF_NODES"; }
 fail_over() {
   local old=$LEADER
