@@ -37,6 +37,13 @@ set_target_properties(spilo_portable PROPERTIES OUTPUT_NAME portable ARCHIVE_OUT
 target_compile_definitions(spilo_portable PRIVATE SPILO_WAIT_SYMBOL="${spilo_wait_symbol}")
 target_compile_options(spilo_portable PRIVATE -O2)
 target_include_directories(spilo_portable PRIVATE $<TARGET_PROPERTY:fmt::fmt,INTERFACE_INCLUDE_DIRECTORIES>)
+# std::stop_token waits on an atomic, with functions that only GCC 16's libstdc++ has. Each binary gets a private copy of them.
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+  execute_process(COMMAND ${CMAKE_CXX_COMPILER} -print-file-name=libstdc++.a
+    OUTPUT_VARIABLE spilo_libstdcxx OUTPUT_STRIP_TRAILING_WHITESPACE)
+  add_custom_command(OUTPUT atomic.o COMMAND ${CMAKE_AR} x ${spilo_libstdcxx} atomic.o DEPENDS ${spilo_libstdcxx})
+  target_sources(spilo_portable PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/atomic.o)
+endif()
 spilo_replace_library(fmt::fmt ${PROJECT_BINARY_DIR}/libportable.a)
 add_dependencies(fmt::fmt spilo_portable)
 target_link_options(fmt::fmt INTERFACE LINKER:--wrap=${spilo_wait_symbol})
