@@ -41,7 +41,7 @@ class Crowd {
           world.run_until([&] { return store.snapshot(Scope("jobs")).all().size() > before; }, 1s));
     }
   }
-  NodeId node(std::size_t arrival) const { return std::next(waiters_.begin(), arrival)->node; }
+  NodeId node(int arrival) const { return std::next(waiters_.begin(), arrival)->node; }
 
   SimWorld world{1};
   SimDcs store{world};
