@@ -5,15 +5,15 @@
 add_library(spilo_appliance_core STATIC
   container/file_watch.cpp container/image_check.cpp container/machine.cpp container/node_file.cpp container/supervise.cpp
   container/upkeep.cpp container/wal_volume.cpp
-  declarations/apply.cpp declarations/declarations.cpp declarations/keeper.cpp declarations/session.cpp
+  declarations/apply.cpp declarations/declarations.cpp declarations/keeper.cpp declarations/psql.cpp
   settings/backup_variables.cpp settings/repository_variables.cpp
   settings/certificates.cpp settings/configure.cpp settings/draft.cpp settings/engine.cpp settings/kubernetes.cpp
   settings/new_cluster.cpp settings/passed_on.cpp settings/pg_hba.cpp settings/rest_access.cpp settings/shown.cpp
   settings/variables.cpp settings/wording.cpp settings/written.cpp)
-target_link_libraries(spilo_appliance_core PUBLIC spilo_examples_common PRIVATE OpenSSL::Crypto spilo_warnings spilo_sanitizers)
+target_link_libraries(spilo_appliance_core PUBLIC spilo_backup_engine PRIVATE OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_executable(spilo_appliance main.cpp container/repository_check.cpp container/test_restores.cpp)
 set_target_properties(spilo_appliance PROPERTIES OUTPUT_NAME spilo-appliance)
-target_link_libraries(spilo_appliance PRIVATE spilo_appliance_core spilo_backup_core CLI11::CLI11 spilo_warnings spilo_sanitizers)
+target_link_libraries(spilo_appliance PRIVATE spilo_appliance_core spilo_backup_tool CLI11::CLI11 spilo_warnings spilo_sanitizers)
 # This library is preloaded into initdb. It provides a user name, because the container can run as a user that is not in /etc/passwd.
 add_library(spilo_any_user MODULE container/any_user.cpp)
 set_target_properties(spilo_any_user PROPERTIES PREFIX "" OUTPUT_NAME spilo-any-user LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)

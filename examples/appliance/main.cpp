@@ -33,10 +33,10 @@
 #include "appliance/settings/variables.hpp"
 #include "appliance/settings/wording.hpp"
 #include "appliance/settings/written.hpp"
-#include "common/backup/backup_keeper.hpp"
-#include "common/backup/restore.hpp"
-#include "common/backup/tool_options.hpp"
-#include "common/backup/wal.hpp"
+#include "backup/engine/backup_keeper.hpp"
+#include "backup/engine/restore.hpp"
+#include "backup/engine/tool_options.hpp"
+#include "backup/engine/wal.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
 #include "common/system/log.hpp"
@@ -46,6 +46,7 @@
 namespace {
 
 namespace fs = std::filesystem;
+using namespace common;
 using namespace appliance;
 
 // Removes the variables that the agent does not need, because its configuration file has all
@@ -134,15 +135,16 @@ bool logs_json(const Configuration& configuration) {
 bool write_backup_files(const Configuration& configuration) {
   const auto& backups = configuration.backups;
   const auto& directory = configuration.run_dir;
-  const auto source = source_conf(directory);
-  for (const auto& [file, text] : {std::pair(own_conf(directory), &backups.own.conf),
-                                   std::pair(source, &backups.source.conf),
-                                   std::pair(variables_file(source), &backups.source_variables)})
+  const auto source = backup::source_conf(directory);
+  for (const auto& [file, text] :
+       {std::pair(backup::own_conf(directory), &backups.own.conf),
+        std::pair(source, &backups.source.conf),
+        std::pair(backup::variables_file(source), &backups.source_variables)})
     if (text->empty())
       ::unlink(file.c_str());  // RW_DIR can have the file of an earlier start
     else if (!write_private(file, *text))
       return false;
-  const auto problem = tool_options_problem(backups, own_conf(directory));
+  const auto problem = backup::tool_options_problem(backups, backup::own_conf(directory));
   if (!problem.empty()) write_log(logs_json(configuration), "error: " + problem);
   return problem.empty();
 }
@@ -202,7 +204,7 @@ int start(const Configuration& configuration,
     return refuse(problem);
   name_the_user();
   ::setenv("TMPDIR", configuration.run_dir.c_str(), 1);  // /tmp may be read-only
-  keep_backups(configuration.backups, json);
+  backup::keep_backups(configuration.backups, json);
   const auto schedule = environment.find("BACKUP_SCHEDULE_VERIFY");
   keep_testing_restores(
       configuration.backups, schedule != environment.end() && !schedule->second.empty(), json);
@@ -237,7 +239,7 @@ int restore_with_wording(int count, char** arguments) {
   std::string wording;
   for (const std::string_view word : std::span(arguments, static_cast<std::size_t>(count)))
     if (word.starts_with(option)) wording = word.substr(option.size());
-  return restore(count, arguments, wording_for(wording));
+  return backup::restore(count, arguments, wording_for(wording));
 }
 
 }  // namespace
@@ -246,9 +248,10 @@ int main(int argc, char** argv) {
   const std::string_view command = argc > 1 ? argv[1] : "";
   if (command == "restore") return restore_with_wording(argc - 2, argv + 2);
   if (command == "get-wal" && argc >= 5)
-    return get_wal({argv[2], argv[3], argv[4], argc > 5 ? argv[5] : ""});
-  if (command == "get-walg-wal" && argc == 5) return get_walg_wal({argv[2], argv[3], argv[4], ""});
-  if (command == "put-wal" && argc == 4) return put_wal(argv[2], argv[3]);
+    return backup::get_wal({argv[2], argv[3], argv[4], argc > 5 ? argv[5] : ""});
+  if (command == "get-walg-wal" && argc == 5)
+    return backup::get_walg_wal({argv[2], argv[3], argv[4], ""});
+  if (command == "put-wal" && argc == 4) return backup::put_wal(argv[2], argv[3]);
   CLI::App app("One node of a highly available PostgreSQL, configured by environment variables.",
                "spilo-appliance");
   bool print = false;

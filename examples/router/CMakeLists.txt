@@ -2,7 +2,7 @@
 add_library(spilo_router_core STATIC access.cpp credentials.cpp pooler/pgbouncer.cpp pooler/pooler_file.cpp routing.cpp
   settings.cpp system.cpp)
 target_include_directories(spilo_router_core PUBLIC ${CMAKE_CURRENT_SOURCE_DIR} ..)
-target_link_libraries(spilo_router_core PUBLIC fmt::fmt PRIVATE spilo::config spilo::net yaml-cpp OpenSSL::Crypto spilo_warnings spilo_sanitizers)
+target_link_libraries(spilo_router_core PUBLIC fmt::fmt PRIVATE spilo_examples_common spilo::net yaml-cpp OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_library(spilo_router_protocol STATIC proxy/admission.cpp proxy/conversation.cpp proxy/hints.cpp proxy/login.cpp proxy/lost_statement.cpp
   proxy/balancer.cpp proxy/password_attempts.cpp proxy/slow_refusals.cpp
   proxy/plan.cpp proxy/secrets.cpp proxy/sql.cpp proxy/state.cpp proxy/verdict.cpp proxy/wire.cpp
@@ -23,5 +23,5 @@ add_executable(spilo_router journal.cpp leaderless.cpp link.cpp members.cpp node
   status_server.cpp watchdog.cpp worker.cpp main.cpp)
 set_target_properties(spilo_router PROPERTIES OUTPUT_NAME spilo-router)
 target_link_libraries(spilo_router PRIVATE spilo_router_proxy spilo::client spilo_control spilo::net spilo::open_store PostgreSQL::PostgreSQL yaml-cpp CLI11::CLI11
-  spilo_examples_memory spilo_warnings spilo_sanitizers)
+  spilo_examples_common spilo_warnings spilo_sanitizers)
 spilo_install_unit(spilo-router@.service)

@@ -7,6 +7,8 @@
 
 #include <memory>
 
+#include "common/system/files.hpp"
+
 namespace router {
 namespace {
 
@@ -36,7 +38,7 @@ auto from_pem(const std::string& text, Read read, void (*release)(Object*)) {
 
 Values read_tls_files(const Settings& settings) {
   auto files = tls_paths(settings);
-  for (auto& [setting, text] : files) text = read_text(text);
+  for (auto& [setting, text] : files) text = read_user_file(text);
   return files;
 }
 
@@ -62,7 +64,7 @@ Credentials::Credentials(std::string directory) : directory_(std::move(directory
   unguessable_ = fmt::format("revoked-{:x}{:x}", bits[0], bits[1]);
 
   if (::access(path_of("auth_file").c_str(), F_OK) == 0)
-    written_logins_ = parse_logins(read_text(path_of("auth_file")));
+    written_logins_ = parse_logins(read_user_file(path_of("auth_file")));
 }
 
 void Credentials::refresh(const Settings& settings) try {
@@ -71,7 +73,8 @@ void Credentials::refresh(const Settings& settings) try {
   if (files == files_) return about_files_.clear();
 
   check_tls_files(files, settings);
-  for (const auto& [setting, text] : files) write_private(path_of(setting), text);
+  for (const auto& [setting, text] : files)
+    common::write_or_throw(path_of(setting), text, common::unsynced);
   if (!files_.empty()) log_line("LOG", "loaded the changed certificates or access rules");
   files_ = std::move(files);
   ++changes_;
@@ -82,7 +85,7 @@ void Credentials::refresh(const Settings& settings) try {
 void Credentials::set_logins(const Logins& logins) try {
   auto wanted = with_revoked(logins, written_logins_, unguessable_);
   if (wanted == written_logins_) return about_logins_.clear();
-  write_private(path_of("auth_file"), logins_file(wanted));
+  common::write_or_throw(path_of("auth_file"), logins_file(wanted), common::unsynced);
 
   // PgBouncer logs in to PostgreSQL with keys that it has taken from a client's SCRAM login.
   for (const auto& [role, secret] : written_logins_)

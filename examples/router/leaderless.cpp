@@ -4,7 +4,7 @@
 #include <mutex>
 #include <thread>
 
-#include "common/library/control.hpp"
+#include "control/base/cluster.hpp"
 #include "control/base/silent_caller.hpp"
 #include "front/environment.hpp"
 #include "model/leaderless.hpp"

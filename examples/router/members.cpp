@@ -6,6 +6,8 @@
 #include <fstream>
 #include <map>
 
+#include "common/system/files.hpp"
+
 namespace router {
 namespace {
 
@@ -81,7 +83,7 @@ void Members::save() try {
   text += "zones follow\n";
   for (const auto& member : members_) text += member.zone.substr(0, member.zone.find('\n')) + '\n';
   if (text == saved_) return;
-  write_private(path_, text);
+  common::write_or_throw(path_, text, common::unsynced);
   saved_ = std::move(text);
   about_file_.clear();
 } catch (const std::runtime_error& error) {

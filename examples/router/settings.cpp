@@ -10,10 +10,11 @@
 #include <span>
 
 #include "access.hpp"
-#include "common/library/model.hpp"
 #include "config/yaml.hpp"
 #include "config/yaml_text.hpp"
 #include "credentials.hpp"
+#include "model/written_values.hpp"
+#include "model/zone_name.hpp"
 #include "net/http.hpp"
 #include "pooler/pooler_file.hpp"
 #include "system.hpp"
@@ -304,7 +305,7 @@ std::string password_of(const Given& given, const std::string& key, const Values
     file = variables.at("CREDENTIALS_DIRECTORY") / file;
   if (::access(file.c_str(), R_OK) != 0)
     given.refuse(key + "_file", "the path of a readable file: " + last_system_error());
-  auto password = read_text(file);
+  auto password = read_user_file(file);
   password.erase(password.find_last_not_of("\r\n") + 1);
   return password;
 }
@@ -399,7 +400,7 @@ std::string find_pgbouncer(const std::string& name, const std::string& search_pa
 // Accepts the same files as a node. The messages of yaml-cpp can quote a part of a password, and
 // often name the wrong place.
 std::string read_yaml(const std::string& path) {
-  const auto text = read_text(path);
+  const auto text = read_user_file(path);
   const auto parsed = spilo::config::parse_yaml(text);
   if (!parsed) fail("{}: not YAML: {}", path, parsed.error().detail());
   if (!parsed->value.is_null() && !parsed->value.is_object())
@@ -493,7 +494,7 @@ Settings load_settings(const std::string& path) {
   if (!settings.warning.empty()) log_line("WARNING", settings.warning);
   if (settings.place.ports.contains(Service::write))
     settings.binary = find_pgbouncer(settings.binary, variables["PATH"]);
-  if (!settings.nodes_cafile.empty()) read_text(settings.nodes_cafile);
+  if (!settings.nodes_cafile.empty()) read_user_file(settings.nodes_cafile);
   check_tls_files(read_tls_files(settings), settings);
   return settings;
 }

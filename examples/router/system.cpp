@@ -7,11 +7,9 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <system_error>
 
+#include "common/system/files.hpp"
 #include "core/trimmed.hpp"
-#include "os/read_file.hpp"
-#include "os/replace_file.hpp"
 
 namespace router {
 namespace {
@@ -49,14 +47,9 @@ Time clock_now() {
   return std::chrono::steady_clock::now();
 }
 
-std::string last_system_error() {
-  return std::generic_category().message(errno);
-}
-
-std::string read_text(const std::string& path) {
-  const auto text = spilo::read_whole_file(path);
-  if (!text) fail("{} can't be read: {}", path, text.error().message());
-  return text->substr(text->starts_with("\xEF\xBB\xBF") ? 3 : 0);
+std::string read_user_file(const std::string& path) {
+  const auto text = common::or_throw(common::read_file(path));
+  return text.substr(text.starts_with("\xEF\xBB\xBF") ? 3 : 0);
 }
 
 void overwrite_private(const std::string& path, std::string_view text) {
@@ -69,11 +62,6 @@ void overwrite_private(const std::string& path, std::string_view text) {
   }
   if (file.get() < 0 || !text.empty() || ::ftruncate(file.get(), size) != 0)
     fail("{} can't be written: {}", path, last_system_error());
-}
-
-void write_private(const std::string& path, std::string_view text) {
-  if (const auto failure = spilo::replace_file(path, text, {.waits_for_disk = false}))
-    fail("{} can't be written: {}", path, failure.message());
 }
 
 std::vector<std::string> split(std::string_view text, std::string_view separators) {

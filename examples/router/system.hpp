@@ -1,23 +1,20 @@
 // The log, files and descriptors. In this program a function throws std::runtime_error if it fails.
 #pragma once
 
-#include <fmt/format.h>
-
-#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "common/system/failure.hpp"
 #include "os/file_descriptor.hpp"
 #include "routing.hpp"
 
 namespace router {
 
-template <class... Arguments>
-[[noreturn]] void fail(fmt::format_string<Arguments...> text, Arguments&&... arguments) {
-  throw std::runtime_error(fmt::format(text, std::forward<Arguments>(arguments)...));
-}
+using common::fail;
+using common::last_system_error;
+using spilo::FileDescriptor;
 
 void log_line(std::string_view level, std::string_view text);
 
@@ -31,15 +28,10 @@ class Complaint {
   std::string last_;
 };
 
-using spilo::FileDescriptor;
-
 Time clock_now();
-std::string last_system_error();
-// Returns the text without a byte order mark.
-std::string read_text(const std::string& path);
-// Replaces the file in one step. Only its owner can read it.
-void write_private(const std::string& path, std::string_view text);
-// The same, but in place, which also works on a full disk.
+// Returns the text without the byte order mark that an editor may have added.
+std::string read_user_file(const std::string& path);
+// Writes in place, which also works on a full disk. Only the owner can read a new file.
 void overwrite_private(const std::string& path, std::string_view text);
 // Returns the trimmed parts that are not empty. Separators in double quotes do not count.
 std::vector<std::string> split(std::string_view text, std::string_view separators);

@@ -265,7 +265,7 @@ int run_watched(const Settings& settings,
     if (worker != 0 && !std::ranges::contains(workers, worker)) workers.push_back(worker);
     signal_each(workers, number);
   };
-  spilo::give_back_startup_memory();
+  common::give_back_startup_memory();
 
   for (;;) {
     const timespec second{.tv_sec = 1};

@@ -150,7 +150,7 @@ class Worker {
 
     if (now < shrink_at_) return;
     shrink_at_ = Time::max();
-    spilo::give_back_startup_memory();
+    common::give_back_startup_memory();
   }
 
   void refresh_credentials() {

@@ -4,4 +4,4 @@ add_executable(spilo_setup access_rules.cpp app_router.cpp bundle.cpp certificat
   rebuild.cpp record.cpp recovered_node.cpp recovery.cpp recovery_progress.cpp rotation.cpp running_work.cpp
   secrets.cpp services.cpp system.cpp zones.cpp main.cpp)
 set_target_properties(spilo_setup PROPERTIES OUTPUT_NAME spilo-setup)
-target_link_libraries(spilo_setup PRIVATE spilo_examples_common spilo_control spilo_open_store OpenSSL::SSL OpenSSL::Crypto CLI11::CLI11 spilo_warnings spilo_sanitizers)
+target_link_libraries(spilo_setup PRIVATE spilo_backup_engine spilo_control spilo_open_store OpenSSL::SSL OpenSSL::Crypto CLI11::CLI11 spilo_warnings spilo_sanitizers)

@@ -84,7 +84,7 @@ void check_app_router(Objections& out, const Bundle& bundle) {
   auto copy = bundle;
   for (auto& file : copy.files) file.owner.clear();
   const Rehearsal rehearsal(copy);
-  const auto outcome = appliance::run(
+  const auto outcome = common::run(
       {"spilo-router", "--validate-config", rehearsal.path_of(node_path(app_router.name))}, 60s);
   if (!outcome.ok())
     out.add("spilo-router objects: {}", rehearsal.with_final_paths(outcome.words()));

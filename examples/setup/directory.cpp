@@ -10,8 +10,8 @@
 #include <filesystem>
 #include <set>
 
-#include "common/library/model.hpp"
 #include "common/postgres/tls.hpp"
+#include "model/replication_defaults.hpp"
 #include "setup/access_rules.hpp"
 #include "setup/app_router.hpp"
 #include "setup/etcd_files.hpp"
@@ -141,7 +141,7 @@ Directory Directory::open(const std::string& path) {
 Directory Directory::create(const std::string& path,
                             Cluster cluster,
                             const std::string& settings_file) {
-  const auto settings = settings_file.empty() ? empty_settings : read_file(settings_file);
+  const auto settings = settings_file.empty() ? empty_settings : read_or_throw(settings_file);
   const auto document = parse_mapping(settings, settings_file);
   cluster.store = store_in(document);
   cluster.name_space = namespace_in(document);
@@ -303,7 +303,7 @@ void Directory::issue_ca() {
   if (!cluster.former_cas.empty())
     name += fmt::format(" {:.8}", sha256_text(cluster.former_cas.back()));
   const auto [ca, key] =
-      appliance::make_certificate({.name = name, .days = ca_days}, std::time(nullptr));
+      common::make_certificate({.name = name, .days = ca_days}, std::time(nullptr));
   if (ca.empty()) fail("OpenSSL can't make a certificate");
 
   new_sources_[ca_source] = ca;
@@ -321,7 +321,7 @@ void Directory::issue_certificates() {
     const auto name = certificate_source(machine.name);
     if (source(name) && !std::ranges::contains(renewals_, machine.name)) continue;
 
-    const auto [certificate, key] = appliance::make_certificate(
+    const auto [certificate, key] = common::make_certificate(
         {.name = machine.name,
          .hosts = certificate_hosts(cluster, machine),
          .days = certificate_days,

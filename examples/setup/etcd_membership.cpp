@@ -231,7 +231,7 @@ std::optional<EtcdMembership::Members> EtcdMembership::discover(std::string& pro
   return (working != lists.end() ? *working : lists.front()).second;
 }
 
-appliance::Outcome EtcdMembership::etcdctl(const Words& addresses, const Words& arguments) const {
+common::Outcome EtcdMembership::etcdctl(const Words& addresses, const Words& arguments) const {
   Words urls;
   for (const auto& address : addresses) urls.push_back(client_url(address));
   // Without an endpoint, etcdctl would use another etcd on this machine.
@@ -243,7 +243,7 @@ appliance::Outcome EtcdMembership::etcdctl(const Words& addresses, const Words& 
                    "--cert=" + credentials_.certificate,
                    "--key=" + credentials_.certificate};
   command.insert(command.end(), arguments.begin(), arguments.end());
-  return appliance::run(command, 30s);
+  return common::run(command, 30s);
 }
 
 std::optional<EtcdMembership::Members> EtcdMembership::list(const Words& addresses,

@@ -37,7 +37,7 @@ class EtcdMembership {
   bool works() const;
   // Asks the machines that run. Sets `problem`, and returns nothing, if no member answers.
   std::optional<Members> discover(std::string& problem) const;
-  appliance::Outcome etcdctl(const Words& addresses, const Words& arguments) const;
+  common::Outcome etcdctl(const Words& addresses, const Words& arguments) const;
 
  private:
   Words running() const;

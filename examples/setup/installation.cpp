@@ -122,7 +122,7 @@ bool keep_certificate(Bundle& bundle, const std::string& root) {
 void provide_user(const char* name) {
   if (::getpwnam(name) != nullptr) return;
   const auto outcome =
-      appliance::run({"systemd-sysusers", "--inline", fmt::format("u {0} - {0}", name)}, 60s);
+      common::run({"systemd-sysusers", "--inline", fmt::format("u {0} - {0}", name)}, 60s);
   if (!outcome.ok()) fail("can't create the user {}: {}. Create it by hand", name, outcome.words());
   fmt::print("{:<8}the user {}\n", "create", name);
 }

@@ -10,10 +10,10 @@
 #include <set>
 #include <sstream>
 
-#include "common/library/config.hpp"
-#include "common/library/model.hpp"
+#include "config/client_certificate.hpp"
 #include "config/installed_postgres.hpp"
 #include "config/yaml.hpp"
+#include "model/etcd_version.hpp"
 #include "os/distribution.hpp"
 #include "os/host_programs.hpp"
 #include "setup/app_router.hpp"
@@ -136,7 +136,7 @@ std::string etcd_binary() {
 }
 
 // `outcome` is of `etcd --version`. Empty: it has no version.
-std::string etcd_version_in(const appliance::Outcome& outcome) {
+std::string etcd_version_in(const common::Outcome& outcome) {
   constexpr std::string_view label = "etcd Version: ";
   std::string version;
   if (const auto at = outcome.output.find(label); at != std::string::npos)
@@ -150,7 +150,7 @@ std::string etcd_flaw(Objections& out) {
   const auto binary = etcd_binary();
   if (binary.empty()) return {};  // check_packages() reports it
 
-  const auto outcome = appliance::run({binary, "--version"}, 60s);
+  const auto outcome = common::run({binary, "--version"}, 60s);
   const auto version = etcd_version_in(outcome);
   if (version.empty())
     return fmt::format(
@@ -268,7 +268,7 @@ void check_fitness(Objections& out,
 }
 
 void check_etcd_can_shrink(Objections& out, bool allow_old_etcd) {
-  const auto version = etcd_version_in(appliance::run({etcd_binary(), "--version"}, 60s));
+  const auto version = etcd_version_in(common::run({etcd_binary(), "--version"}, 60s));
   if (::strverscmp(version.c_str(), "3.5.22") >= 0) return;
 
   const auto flaw = fmt::format(
@@ -299,7 +299,7 @@ void check_node(Objections& out,
 
   // A renewal must also work while the repository or the store is unavailable.
   const auto backups = backup_unit(bundle.machine);
-  const auto section = backup_section(rehearsal.with_final_paths(read_file(file)));
+  const auto section = backup_section(rehearsal.with_final_paths(read_or_throw(file)));
   const bool changes = !std::ranges::contains(kept, installed) &&
                        section != backup_section(read_if_present(installed).value_or(""));
   if (has_unit(bundle, backups) && (changes || !unit_is_enabled(backups))) {

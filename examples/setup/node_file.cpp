@@ -6,14 +6,14 @@
 #include <charconv>
 #include <set>
 
-#include "common/library/config.hpp"
-#include "common/library/model.hpp"
 #include "common/postgres/sizing.hpp"
 #include "common/system/files.hpp"
 #include "common/system/lookup.hpp"
 #include "common/system/resources.hpp"
 #include "config/installed_postgres.hpp"
 #include "config/sample.hpp"
+#include "config/store_settings.hpp"
+#include "model/replication_defaults.hpp"
 #include "os/distribution.hpp"
 #include "setup/rotation.hpp"
 #include "setup/zones.hpp"
@@ -135,7 +135,7 @@ Value without_secret_files(const Value& document) {
 
 // Data keep their version when a newer one is installed beside it.
 std::string postgres_binaries(const std::string& data_dir) {
-  if (const int major = std::atoi(appliance::first_line(data_dir + "/PG_VERSION").c_str())) {
+  if (const int major = std::atoi(common::first_line(data_dir + "/PG_VERSION").c_str())) {
     auto places = spilo::packaged_postgres_places(major);
     places.emplace_back(spilo::unversioned_postgres_programs);
     for (const auto& place : places)
@@ -287,7 +287,7 @@ Words check_node_document(const Value& document) {
   // `install` lets spilo-backup check the rest of the section.
   const auto repository = text_at(document, "backup.repository");
   if (document.find("backup") != nullptr &&
-      !appliance::starts_with_any(repository, {"/", "s3://", "gs://", "azure://"}))
+      !common::starts_with_any(repository, {"/", "s3://", "gs://", "azure://"}))
     errors.add(
         "the repository '{}' must be an absolute path, s3://BUCKET, gs://BUCKET or "
         "azure://CONTAINER",
@@ -314,9 +314,9 @@ Value fit_to_machine(const Value& document, const std::string& root) {
 
   // The size of the memory differs a little between kernels. That must not ask for a restart.
   constexpr std::int64_t step = 256;
-  const auto mib = std::max(step, (appliance::memory_mib() + step / 2) / step * step);
-  for (const auto& parameters : {appliance::parameters_for_memory(mib, 4),
-                                 appliance::parameters_for_processors(appliance::processors())})
+  const auto mib = std::max(step, (common::memory_mib() + step / 2) / step * step);
+  for (const auto& parameters : {common::parameters_for_memory(mib, 4),
+                                 common::parameters_for_processors(common::processors())})
     for (const auto& [section, name, value] : parameters)
       suggest(section + ".parameters." + name,
               name == "max_connections" ? std::max(*value.as_int(), least_connections) : value);

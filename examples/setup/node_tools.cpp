@@ -62,8 +62,8 @@ Words as_postgres(Words command) {
   return command;
 }
 
-appliance::Outcome run_as_postgres(const Words& command, std::string_view input) {
-  return appliance::run(as_postgres(command), 120s, input);
+common::Outcome run_as_postgres(const Words& command, std::string_view input) {
+  return common::run(as_postgres(command), 120s, input);
 }
 
 Value json_of(const Words& command, std::string& problem) {

@@ -8,7 +8,7 @@ namespace setup {
 using spilo::json::Array;
 
 Words as_postgres(Words command);
-appliance::Outcome run_as_postgres(const Words& command, std::string_view input = {});
+common::Outcome run_as_postgres(const Words& command, std::string_view input = {});
 // Returns the JSON that the command prints. Sets `problem`, and returns null, if the command fails.
 Value json_of(const Words& command, std::string& problem);
 

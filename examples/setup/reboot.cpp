@@ -184,7 +184,7 @@ void reboot_machine(const RebootOptions& options, bool dry_run) {
   queue.reset();  // this can take longer than the delay below
 
   // The delay lets ssh deliver the exit status.
-  const auto outcome = appliance::run(
+  const auto outcome = common::run(
       {"systemd-run", "--on-active=2", "--timer-property=AccuracySec=1", "systemctl", "reboot"},
       60s);
   if (!outcome.ok())

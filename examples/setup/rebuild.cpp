@@ -174,14 +174,14 @@ Cluster cluster_of(const Value& node,
                    const Record& record,
                    const Words& machines,
                    const std::string& root) {
-  const auto application = application_in(read_file(root + application_script));
+  const auto application = application_in(read_or_throw(root + application_script));
   Cluster out{.name = record.cluster,
               .role = application.role,
               .database = application.database,
-              .names = hosts_in(read_file(root + node_certificate)),
+              .names = hosts_in(read_or_throw(root + node_certificate)),
               .repository = text_at(node, "backup.repository"),
               .revision = record.revision,
-              .former_cas = certificates_in(read_file(root + node_ca)),
+              .former_cas = certificates_in(read_or_throw(root + node_ca)),
               .pooling = router_ports(node).write != 0,
               .silence_timeout = node.find_path(silence_timeout_key) != nullptr,
               .user_rules_first = has_user_rules_first(node)};
@@ -211,7 +211,7 @@ Directory rebuilt_directory(const std::string& path,
         "create` with the cluster's name and repository, and then `spilo-setup recover`");
 
   const auto file = root + node_path(record->name);
-  const auto node = parse_mapping(read_file(file), file);
+  const auto node = parse_mapping(read_or_throw(file), file);
   const auto cluster = cluster_of(node, *record, machines, root);
   const auto passwords = passwords_in(node);
   const Machine own{

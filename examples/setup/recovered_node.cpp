@@ -2,8 +2,8 @@
 
 #include <sys/wait.h>
 
-#include "common/library/scram.hpp"
 #include "config/sample.hpp"
+#include "pg/base/scram.hpp"
 #include "setup/node_file.hpp"
 
 namespace setup {
@@ -50,8 +50,8 @@ void RecoveredNode::restore(const Words& target) const {
   // With --force, it moves aside what an interrupted recovery has left in the data directory.
   Words command = {"spilo-backup", "-c", file_, "restore-cluster", "--force"};
   command.insert(command.end(), target.begin(), target.end());
-  const auto child = appliance::start_process(as_postgres(command), {.ends_with_parent = true});
-  const auto status = child < 0 ? std::nullopt : appliance::wait_for(child, 24h * 20);
+  const auto child = common::start_process(as_postgres(command), {.ends_with_parent = true});
+  const auto status = child < 0 ? std::nullopt : common::wait_for(child, 24h * 20);
   if (!status || !WIFEXITED(*status) || WEXITSTATUS(*status) != 0)
     fail(
         "the restore failed, and no client was admitted. Correct the cause above, and repeat "
@@ -99,7 +99,7 @@ Words RecoveredNode::adopt_passwords() const {
   for (const char* kind : {"superuser", "replication", "router"})
     if (const auto word = login(kind, "password"); !word.empty())
       set(login(kind, "username"), scram_secret(word, spilo::config::random_password()));
-  if (const auto application = application_in(read_file(application_script));
+  if (const auto application = application_in(read_or_throw(application_script));
       !application.secret.empty())
     set(application.role, application.secret);
 
@@ -123,7 +123,7 @@ Value RecoveredNode::configuration() const {
 }
 
 // The SQL goes through standard input, because other users can read a command line.
-appliance::Outcome RecoveredNode::psql(const std::string& sql) const {
+common::Outcome RecoveredNode::psql(const std::string& sql) const {
   const auto sockets = split(text_at(node_, "postgresql.parameters.unix_socket_directories"), ',');
   return run_as_postgres(
       {"PGOPTIONS=-c client_min_messages=error -c default_transaction_read_only=off",

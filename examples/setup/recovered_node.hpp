@@ -30,7 +30,7 @@ class RecoveredNode {
   Value configuration() const;
 
  private:
-  appliance::Outcome psql(const std::string& sql) const;
+  common::Outcome psql(const std::string& sql) const;
   std::string value_of(const std::string& expression) const;
 
   const Bundle& bundle_;

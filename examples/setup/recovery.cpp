@@ -2,7 +2,7 @@
 
 #include <set>
 
-#include "common/backup/catalog.hpp"
+#include "backup/engine/catalog.hpp"
 #include "setup/certificates.hpp"
 #include "setup/etcd_files.hpp"
 #include "setup/etcd_founding.hpp"
@@ -165,7 +165,7 @@ void Recovery::check_source(Objections& out, const std::string& file) {
         own_.name,
         text_at(node, "backup.repository"),
         bundle_.cluster);
-  newest_backup_ = appliance::utc_text(backups->back().get_int("stop").value_or(0));
+  newest_backup_ = backup::utc_text(backups->back().get_int("stop").value_or(0));
   check_version(out, text_at(node, "postgresql.bin_dir"), backups->back().get_string("version"));
 }
 
@@ -174,7 +174,7 @@ void Recovery::check() {
   Objections out;
   if (options_.etcd_only && !own_.etcd)
     out.add("{} is not a member of etcd. Drop --etcd-only", own_.name);
-  if (!options_.time.empty() && !appliance::time_with_zone(options_.time))
+  if (!options_.time.empty() && !backup::time_with_zone(options_.time))
     out.add("--time must be a time with its zone, such as '2026-05-06 07:08:00+00'");
   if (const auto target = target_of(options_);
       !target.empty() && progress_.source != Source::backups)

@@ -29,9 +29,9 @@ std::string leader_address(const Array& members, const Words& addresses) {
 }
 
 // The command line has no secret, because each user can read it.
-appliance::Outcome run_sql(const std::string& login,
-                           const std::string& password,
-                           const std::string& sql) {
+common::Outcome run_sql(const std::string& login,
+                        const std::string& password,
+                        const std::string& sql) {
   ::setenv("PGPASSWORD", password.c_str(), 1);
   auto outcome = run_as_postgres(
       {"psql",
@@ -48,9 +48,9 @@ bool admits_replication(const std::string& address, const std::string& password)
   return !password.empty() && run_sql(login, password, "").ok();
 }
 
-appliance::Outcome ask_as_superuser(const Value& node,
-                                    const std::string& address,
-                                    const std::string& sql) {
+common::Outcome ask_as_superuser(const Value& node,
+                                 const std::string& address,
+                                 const std::string& sql) {
   const auto login =
       fmt::format("host={} user=postgres dbname=postgres options=-crole=none", address);
   auto outcome = run_sql(login, account_value(node, "superuser", "former_password"), sql);

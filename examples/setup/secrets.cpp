@@ -6,9 +6,9 @@
 #include <array>
 #include <utility>
 
-#include "common/library/scram.hpp"
 #include "config/sample.hpp"
 #include "core/base64.hpp"
+#include "pg/base/scram.hpp"
 
 namespace setup {
 namespace {

@@ -7,13 +7,13 @@
 namespace setup {
 
 std::string unit_property(const std::string& unit, const std::string& name) {
-  return appliance::run({"systemctl", "show", "--value", "-p", name, unit}, 60s).last_line();
+  return common::run({"systemctl", "show", "--value", "-p", name, unit}, 60s).last_line();
 }
 
 void systemctl(Words arguments) {
   arguments.insert(arguments.begin(), "systemctl");
   // The agent's unit allows 15 minutes for the last checkpoint.
-  if (const auto outcome = appliance::run(arguments, 16min); !outcome.ok())
+  if (const auto outcome = common::run(arguments, 16min); !outcome.ok())
     fail("`{}` failed: {}. Correct that, and repeat the command",
          fmt::join(arguments, " "),
          outcome.words());

@@ -19,7 +19,6 @@
 #include "model/shell_word.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/host_programs.hpp"
-#include "os/read_file.hpp"
 #include "os/replace_file.hpp"
 #include "spilo/config/config.hpp"
 
@@ -54,19 +53,6 @@ std::optional<spilo::FileOwner> owner_named(const std::string& name) {
 
 void Objections::fail_if_any(std::string_view outcome) const {
   if (!lines_.empty()) fail("{}, because:\n- {}", outcome, fmt::join(lines_, "\n- "));
-}
-
-std::optional<std::string> read_if_present(const std::string& path) {
-  auto text = spilo::read_whole_file(path);
-  if (text) return std::move(*text);
-  if (text.error() == std::errc::no_such_file_or_directory) return {};
-  fail("can't read {}: {}", path, text.error().message());
-}
-
-std::string read_file(const std::string& path) {
-  auto text = read_if_present(path);
-  if (!text) fail("{} does not exist", path);
-  return std::move(*text);
 }
 
 void put_file(const std::string& root, const File& file) {

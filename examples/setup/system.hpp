@@ -15,13 +15,16 @@
 #include <vector>
 
 #include "common/system/failure.hpp"
+#include "common/system/files.hpp"
 #include "common/system/process.hpp"
 #include "spilo/core/json.hpp"
 
 namespace setup {
 
-using appliance::fail;
-using appliance::Words;
+using common::fail;
+using common::read_if_present;
+using common::read_or_throw;
+using common::Words;
 using spilo::json::Value;
 using namespace std::chrono_literals;
 
@@ -45,9 +48,6 @@ struct File {
   mode_t mode = 0600;
 };
 
-// Returns nothing if the file does not exist.
-std::optional<std::string> read_if_present(const std::string& path);
-std::string read_file(const std::string& path);
 // Replaces the file in one step, waits for the disk, and creates missing directories.
 void put_file(const std::string& root, const File& file);
 // A volume's `lost+found` does not count.

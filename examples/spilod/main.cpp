@@ -150,7 +150,7 @@ class Daemon {
         notifier_(environment_.contains("NOTIFY_SOCKET") ? environment_.at("NOTIFY_SOCKET") : "") {}
 
   int run() {
-    keep_heap_small();
+    common::keep_heap_small();
     if (!make_nodes()) return 1;
     signals_.add(SIGTERM);
     signals_.add(SIGINT);
@@ -219,7 +219,7 @@ class Daemon {
   void trim_soon() {
     trim_.expires_after(std::chrono::seconds(30));
     trim_.async_wait([](boost::system::error_code ec) {
-      if (!ec) give_back_startup_memory();
+      if (!ec) common::give_back_startup_memory();
     });
   }
 

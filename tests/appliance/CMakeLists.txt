@@ -2,7 +2,7 @@
 if(SPILO_BUILD_PROGRAMS)
   spilo_test(appliance_tests SOURCES backup_test.cpp configure_test.cpp contract_test.cpp declarations_test.cpp kubernetes_test.cpp
     machine_test.cpp node_backups_test.cpp processes_test.cpp schedule_test.cpp restore_test.cpp tls_test.cpp wal_test.cpp wal_volume_test.cpp written_test.cpp
-    LIBS spilo_appliance_core spilo_backup_core LABELS sanitized)
+    LIBS spilo_appliance_core spilo_backup_tool LABELS sanitized)
   target_compile_definitions(appliance_tests PRIVATE APPLIANCE_PAGE="${CMAKE_SOURCE_DIR}/examples/appliance/README.md")
   add_test(NAME appliance_secrets COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/secrets_test.sh ${CMAKE_SOURCE_DIR})
   set_tests_properties(appliance_secrets PROPERTIES LABELS unit)

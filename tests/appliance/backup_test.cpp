@@ -7,12 +7,13 @@
 #include <string>
 #include <vector>
 
-#include "common/backup/catalog.hpp"
-#include "common/backup/inspection.hpp"
+#include "backup/engine/catalog.hpp"
+#include "backup/engine/inspection.hpp"
 #include "model/codec.hpp"
 #include "support/text.hpp"
 
 using namespace appliance;
+using namespace backup;
 using spilo::config::Environment;
 using spilo::test::joined;
 

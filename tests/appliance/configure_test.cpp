@@ -17,6 +17,8 @@
 #include "support/text.hpp"
 
 using namespace appliance;
+using namespace backup;
+using namespace common;
 using spilo::config::Environment;
 using spilo::test::joined;
 

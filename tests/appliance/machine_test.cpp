@@ -11,6 +11,7 @@
 #include <string>
 
 using namespace appliance;
+using namespace common;
 
 namespace {
 

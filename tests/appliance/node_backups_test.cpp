@@ -1,5 +1,5 @@
 // Tests the section `backup` of a node's file.
-#include "backup/node_backups.hpp"
+#include "backup/tool/node_backups.hpp"
 
 #include <doctest/doctest.h>
 
@@ -14,7 +14,7 @@ std::string conf_for_section(const std::string& section) {
   const auto file =
       directory.write("n.yml", std::string(spilo::test::least) + "backup: {" + section + "}\n");
   try {
-    return appliance::read_node(file, {}).plan.own.conf;
+    return backup::read_node(file, {}).plan.own.conf;
   } catch (const std::runtime_error& problem) {
     return problem.what();
   }

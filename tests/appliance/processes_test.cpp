@@ -20,14 +20,16 @@
 
 #include "appliance/settings/backup_variables.hpp"
 #include "appliance/settings/wording.hpp"
-#include "common/backup/backup_keeper.hpp"
-#include "common/backup/restore.hpp"
-#include "common/backup/tools.hpp"
-#include "common/backup/wal.hpp"
+#include "backup/engine/backup_keeper.hpp"
+#include "backup/engine/restore.hpp"
+#include "backup/engine/tools.hpp"
+#include "backup/engine/wal.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
 
 using namespace appliance;
+using namespace backup;
+using namespace common;
 
 namespace {
 

@@ -57,7 +57,8 @@ def main(top: Path, image: Path) -> int:
     )
     shell_has = {"echo", "printf", "pwd"}
     users: dict[str, Path] = {}
-    for directory in ["libspilo/src", "examples/spilod", "examples/appliance", "examples/common"]:
+    products = ["spilod", "appliance", "common", "backup/engine"]
+    for directory in ["libspilo/src", *(f"examples/{name}" for name in products)]:
         for path in sorted((top / directory).rglob("*.[ch]pp")):
             source = path.read_text(encoding="utf-8")
             for name in (

@@ -1,23 +1,24 @@
 // Tests the choices of a restore and of the scheduled verification.
-#include "common/backup/restore.hpp"
+#include "backup/engine/restore.hpp"
 
 #include <doctest/doctest.h>
 #include <fmt/format.h>
 
 #include <filesystem>
 
-#include "backup/scratch.hpp"
-#include "backup/verify_schedule.hpp"
+#include "backup/tool/scratch.hpp"
+#include "backup/tool/verify_schedule.hpp"
+#include "model/verification.hpp"
 #include "unit/config_texts.hpp"
 
 namespace {
 
-std::string segment_name(appliance::Timeline timeline, int number) {
+std::string segment_name(backup::Timeline timeline, int number) {
   return fmt::format("{:08X}{:016X}", timeline, number);
 }
 
-appliance::Backup backup_in(appliance::Timeline timeline, int segment) {
-  appliance::Backup out;
+backup::Backup backup_in(backup::Timeline timeline, int segment) {
+  backup::Backup out;
   out.label = fmt::format("{}/{}", timeline, segment);
   out.first_wal = segment_name(timeline, segment);
   out.stop_lsn = fmt::format("0/{:X}000100", segment);
@@ -26,11 +27,11 @@ appliance::Backup backup_in(appliance::Timeline timeline, int segment) {
 
 // A failover at time 100 began timeline 2. At time 200, a rollback abandoned its end for timeline 3.
 // Number 4 is only reserved.
-appliance::Archive rolled_back_archive() {
+backup::Archive rolled_back_archive() {
   const std::string failover = "1\t0/3000100\tno recovery target specified\n";
-  appliance::Archive out;
-  out.histories[2] = {100, appliance::parse_forks(failover)};
-  out.histories[3] = {200, appliance::parse_forks(failover + "\n2\t0/5000100\tbefore 1970\n")};
+  backup::Archive out;
+  out.histories[2] = {100, backup::parse_forks(failover)};
+  out.histories[3] = {200, backup::parse_forks(failover + "\n2\t0/5000100\tbefore 1970\n")};
   out.histories[4] = {300, {}};
   for (const int number : {1, 2}) out.segments.insert(segment_name(1, number));
   for (const int number : {3, 4, 5, 6, 7}) out.segments.insert(segment_name(2, number));
@@ -43,9 +44,9 @@ appliance::Archive rolled_back_archive() {
 TEST_CASE("restore: the timeline is that of the target, and the backup leads to it") {
   auto archive = rolled_back_archive();
   std::vector backups{backup_in(1, 1)};
-  const auto route = [&](int seconds, appliance::Timeline wanted = 0) {
+  const auto route = [&](int seconds, backup::Timeline wanted = 0) {
     const auto time = spilo::WallTime(std::chrono::seconds(seconds));
-    const auto out = appliance::choose_route(
+    const auto out = backup::choose_route(
         backups, archive, seconds == 0 ? std::nullopt : std::optional(time), wanted);
     return out ? fmt::format("{} to {}", out->backup.label, out->timeline) : out.error().detail();
   };
@@ -70,33 +71,33 @@ TEST_CASE("restore: the timeline is that of the target, and the backup leads to 
 
 TEST_CASE("restore: only later WAL of the followed timelines makes a gap") {
   auto archive = rolled_back_archive();
-  const auto after = [&](const std::set<appliance::Timeline>& route, int timeline, int number) {
-    const auto name = segment_name(static_cast<appliance::Timeline>(timeline), number);
+  const auto after = [&](const std::set<backup::Timeline>& route, int timeline, int number) {
+    const auto name = segment_name(static_cast<backup::Timeline>(timeline), number);
     archive.segments.erase(name);
-    return appliance::segment_after(archive, route, name);
+    return backup::segment_after(archive, route, name);
   };
   CHECK(after({1, 2, 3}, 3, 7).empty());
   CHECK(after({1}, 1, 3).empty());
   CHECK(after({1, 2, 3}, 1, 2) == segment_name(2, 3));
   CHECK(after({1, 2, 3}, 3, 5) == segment_name(3, 6));
-  CHECK(appliance::last_segment(archive, 2) == segment_name(2, 7));
-  CHECK(appliance::last_segment(archive, 4).empty());
+  CHECK(backup::last_segment(archive, 2) == segment_name(2, 7));
+  CHECK(backup::last_segment(archive, 4).empty());
 }
 
 TEST_CASE("restore: the arguments have types, and an unknown one is an error") {
   const auto parse = [](const char* more) {
-    return appliance::parse_restore_options(
+    return backup::parse_restore_options(
         {"--config=c", "--datadir=d", "--scope=demo", "--connstring=", "--wording=X", more});
   };
   CHECK(parse("--percent=7").percent == 7);
   CHECK(parse("--exclusive=yes").exclusive);
-  CHECK(parse("--role=replica").role == appliance::RestoreOptions::Role::replica);
+  CHECK(parse("--role=replica").role == backup::RestoreOptions::Role::replica);
   for (const char* wrong : {"--tiem=1", "--percent=7%", "--role=x", "--unclear=x", "--time"})
     CHECK_THROWS_AS(parse(wrong), std::runtime_error);
 
   const auto target = [&](const std::string& time) {
     const auto words =
-        appliance::restore_arguments(parse(("--time=" + time).c_str()), {backup_in(1, 1), 1});
+        backup::restore_arguments(parse(("--time=" + time).c_str()), {backup_in(1, 1), 1});
     return words.at(words.size() - 2);
   };
   CHECK(target("2027-01-04 09:00:00 UTC") == "--target=2027-01-04 09:00:00+00");
@@ -108,22 +109,22 @@ TEST_CASE("restore: the arguments have types, and an unknown one is an error") {
 TEST_CASE("verify: a scratch directory is never one with other files") {
   const spilo::test::Directory directory;
   const std::filesystem::path file = directory.write("precious", "x");
-  CHECK_THROWS_AS(appliance::Scratch(file.parent_path()), std::runtime_error);
-  appliance::Scratch(file.parent_path() / "own").remove();
+  CHECK_THROWS_AS(backup::Scratch(file.parent_path()), std::runtime_error);
+  backup::Scratch(file.parent_path() / "own").remove();
   CHECK(std::filesystem::exists(file));
   CHECK_FALSE(std::filesystem::exists(file.parent_path() / "own"));
 }
 
 TEST_CASE("verify: it is due once for each scheduled time, and soon for the first time") {
   constexpr std::int64_t day = 86400;
-  const auto daily = appliance::Schedule::parse("0 0 * * *").value();
+  const auto daily = common::Schedule::parse("0 0 * * *").value();
   spilo::Verification record;
   record.scheduled = day + 10;
-  CHECK_FALSE(appliance::verification_due(daily, record, day + 3000));
-  CHECK(appliance::verification_due(daily, record, day + 4000) == day + 3610);
+  CHECK_FALSE(backup::verification_due(daily, record, day + 3000));
+  CHECK(backup::verification_due(daily, record, day + 4000) == day + 3610);
   record.last = day + 5000;
-  CHECK_FALSE(appliance::verification_due(daily, record, 2 * day - 1));
-  CHECK(appliance::verification_due(daily, record, 2 * day + 9) == 2 * day);
+  CHECK_FALSE(backup::verification_due(daily, record, 2 * day - 1));
+  CHECK(backup::verification_due(daily, record, 2 * day + 9) == 2 * day);
 }
 
 TEST_CASE("verify: the streaming replicas take turns, and only one runs") {
@@ -138,7 +139,7 @@ TEST_CASE("verify: the streaming replicas take turns, and only one runs") {
     member.backup.set(spilo::verification_key, record.document());
   }
   constexpr std::int64_t due = 100000;
-  const auto next = [&](std::int64_t now) { return appliance::next_verifier(view, due, now); };
+  const auto next = [&](std::int64_t now) { return backup::next_verifier(view, due, now); };
   CHECK(next(due) == "n2");
 
   record.failed = due + 5;

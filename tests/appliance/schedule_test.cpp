@@ -11,7 +11,7 @@
 
 #include "model/codec.hpp"
 
-using namespace appliance;
+using namespace common;
 
 namespace {
 

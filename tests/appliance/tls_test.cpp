@@ -10,7 +10,7 @@
 
 #include "common/system/files.hpp"
 
-using namespace appliance;
+using namespace common;
 
 namespace {
 

@@ -1,6 +1,6 @@
 // Tests of the restore_command and the archive_command. Instead of pgBackRest they run a program
 // whose answers the test defines.
-#include "common/backup/wal.hpp"
+#include "backup/engine/wal.hpp"
 
 #include <doctest/doctest.h>
 #include <fmt/format.h>
@@ -14,11 +14,12 @@
 #include <sstream>
 #include <string>
 
-#include "backup/wal_prefetch.hpp"
-#include "common/backup/archive.hpp"
+#include "backup/engine/archive.hpp"
+#include "backup/tool/wal_prefetch.hpp"
 #include "common/system/files.hpp"
 
-using namespace appliance;
+using namespace backup;
+using namespace common;
 using namespace std::chrono_literals;
 
 namespace {

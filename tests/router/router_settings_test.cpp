@@ -4,6 +4,7 @@
 
 #include <filesystem>
 
+#include "common/system/files.hpp"
 #include "pooler/pgbouncer.hpp"
 #include "pooler/pooler_file.hpp"
 #include "router/access.hpp"
@@ -193,9 +194,9 @@ TEST_CASE("router: a typo does not print the password") {
 TEST_CASE("router: it reads the same files as a node, and names the same mistakes") {
   const auto path =
       std::filesystem::temp_directory_path() / fmt::format("router-{}.yml", ::getpid());
-  write_private(path, "scope: a\nrouter:\n  access: x\n\tlisten: y\n");
+  common::write_or_throw(path, "scope: a\nrouter:\n  access: x\n\tlisten: y\n", common::unsynced);
   CHECK_THROWS_WITH(load_settings(path), doctest::Contains("line 4, column 1: a tab"));
-  write_private(path, "scope: a\n---\nrouter: {}\n");
+  common::write_or_throw(path, "scope: a\n---\nrouter: {}\n", common::unsynced);
   CHECK_THROWS_WITH(load_settings(path), doctest::Contains("2 YAML documents"));
 
   const std::string text =
@@ -204,7 +205,7 @@ TEST_CASE("router: it reads the same files as a node, and names the same mistake
   std::string wide = "\xFF\xFE";
   for (const char c : text) wide += {c, '\0'};
   for (const auto& file : {text, wide}) {
-    write_private(path, file);
+    common::write_or_throw(path, file, common::unsynced);
     CHECK(load_settings(path).max_clients == 7);
   }
   std::filesystem::remove(path);

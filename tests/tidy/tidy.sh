@@ -47,6 +47,37 @@ mapfile -t beside_gate < <(find libspilo/src/ha -mindepth 2 -name '*.?pp' -not -
 rule "only ha/act requests or releases the lock" '\b(Acquire|Release)Lock( \w+)?[{(;]' "${beside_gate[@]}"
 rule "runtime knows the machine only through ports" 'include "os/' "${runtime[@]}"
 rule "a private header is included by its path below libspilo/src" 'include "\.\./(.*libspilo/src/)' "${all[@]}"
+# The private headers that the products and spiloctl may include. Prefer an installed header to a further entry.
+allowed=(
+  config/{added_store,archiving,client_certificate,edit,installed_postgres,node_options}
+  config/{rotation_label,sample,sources,store_settings,yaml,yaml_text}
+  control/administer/{config_race,maintenance,major_upgrade,patch_config,refused_settings,removal}
+  control/base/{as_failure,caller,cluster,command_record,known_cluster}
+  control/base/{member_request,member_word,settings,silent_caller,stop}
+  control/handover/{fit_candidate,handover,handover_checks,lost_rows,withdraw}
+  control/inspect/{activity,doctor,overview,versions,why} control/lock/locked_command
+  control/members/{next_logins,reinit,reload,remove_member,restart,spared_work} control/plan/planner
+  control/rolling/rolling_restart control/site/site_change control/wait/wait
+  core/{assert,base64,code_point,comma_list,numbers,trimmed}
+  front/environment guard/end_server ha/machine
+  model/{civil_time,cluster_view,codec,dynamic_config,etcd_version,fitness}
+  model/{leaderless,plan_json,postgresql_section,recovery_parameters,replication_defaults,reported_decisions}
+  model/{session_timeouts,shared_parameters,shell_word,spelling,upgrade,verification,written_values,zone_name,zones}
+  net/http node/systemd
+  os/{distribution,file_descriptor,host_programs,keeper,pidfd,read_file,replace_file,spawn}
+  pg/base/{command,connection,files,scram} pg/datadir/{cluster_memory,control_file,data_directory,linked_places,places}
+  pg/server/{local_session,postmaster} pg/settings/{configuration,settings} pg/upgrade/versions
+  runtime/status_board
+)
+mapfile -t programs < <(find cli examples -name '*.?pp')
+private=$(find libspilo/src -mindepth 2 -name '*.hpp' -printf '%P\n' | grep -vxFf <(printf '%s.hpp\n' "${allowed[@]}") |
+  sed 's,^pg/,(pg/)?,' | paste -sd '|')
+rule "the products and spiloctl include only the private headers that tidy.sh allows" "include \"($private)\"" "${programs[@]}"
+for header in "${allowed[@]}"; do
+  grep -qF "include \"$header.hpp\"" "${programs[@]}" && continue
+  printf 'tidy.sh allows only private headers that are in use, but no product includes %s.hpp\n\n' "$header"
+  bad=1
+done
 rule "the library includes nothing of spiloctl" 'include "cli/' "${library[@]}"
 rule "the library includes no adapter" 'include "(etcd|sqlite|zookeeper|consul|kubernetes)/' "${core[@]}"
 rule "no product includes the test doubles" 'include "(spilo/testing/sim_|testing/(world|checkers)/)' "${installed[@]}"

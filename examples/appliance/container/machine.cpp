@@ -19,6 +19,7 @@
 namespace appliance {
 namespace {
 
+using namespace common;
 namespace fs = std::filesystem;
 
 // Returns the first address that other machines can reach, preferably IPv4. Skips link-local IPv6

@@ -13,6 +13,7 @@
 namespace appliance {
 namespace {
 
+using namespace common;
 namespace json = spilo::json;
 
 // Returns a changed key that the backups, the jobs or the certificates depend on, or null. Process 1

@@ -8,22 +8,23 @@
 #include <system_error>
 
 #include "appliance/container/machine.hpp"
-#include "common/backup/tools.hpp"
+#include "backup/engine/tools.hpp"
 #include "common/system/log.hpp"
 
 namespace appliance {
 namespace {
 
 namespace fs = std::filesystem;
+using namespace common;
 using namespace std::chrono_literals;
 
 // Errors are those of read_catalog(), which alone would take a missing bucket for an empty one.
-spilo::Result<Catalog> reach_and_list(const Backups& plan) {
-  const auto conf = own_conf(plan.server.run_dir);
-  const auto listed = run(pgbackrest(conf, {"--io-timeout=10", "repo-ls"}), 60s);
+spilo::Result<backup::Catalog> reach_and_list(const backup::Backups& plan) {
+  const auto conf = backup::own_conf(plan.server.run_dir);
+  const auto listed = run(backup::pgbackrest(conf, {"--io-timeout=10", "repo-ls"}), 60s);
   if (!listed.ok())
     return spilo::Error(spilo::errc::command_failed, "does not answer: " + listed.words());
-  return read_catalog(conf, plan.names[BackupField::passphrase]);
+  return backup::read_catalog(conf, plan.names[backup::BackupField::passphrase]);
 }
 
 // Returns the name of the variable that asks for a standby cluster, or an empty text.
@@ -43,10 +44,10 @@ std::string refusal_of_empty_cluster(const Configuration& configuration) {
       "{}: {} holds the backups of a cluster that the store does not know, so this node creates no "
       "empty cluster. If a node still has the data, start it first. To restore the backups, set "
       "{}. To begin empty and keep the backups, set another {}, such as -2",
-      plan.names[BackupField::repository],
+      plan.names[backup::BackupField::repository],
       plan.own.address,
       restore,
-      plan.names[BackupField::suffix]);
+      plan.names[backup::BackupField::suffix]);
 }
 
 }  // namespace
@@ -55,7 +56,7 @@ std::string repository_problem(const Configuration& configuration, bool json) {
   const auto& plan = configuration.backups;
   const auto& own = plan.own;
   if (own.address.empty()) return {};
-  const auto variable = plan.names[BackupField::repository];
+  const auto variable = plan.names[backup::BackupField::repository];
   if (own.address.starts_with('/')) {
     std::error_code failure;
     fs::create_directories(own.address, failure);
@@ -97,8 +98,8 @@ std::string repository_problem(const Configuration& configuration, bool json) {
       "another {} such as -2, on each node of the standby cluster",
       standby,
       own.address,
-      plan.names[BackupField::scope],
-      plan.names[BackupField::suffix]);
+      plan.names[backup::BackupField::scope],
+      plan.names[backup::BackupField::suffix]);
 }
 
 }  // namespace appliance

@@ -26,6 +26,8 @@
 namespace appliance {
 namespace {
 
+using namespace common;
+
 // Copies new lines of a log file to standard output. The agent can truncate the file, or replace it
 // with a new file of the same name.
 class Follower {

@@ -14,7 +14,7 @@ namespace appliance {
 struct Work {
   std::vector<std::string> agent;  // its command
   std::vector<std::string> logs;   // files in one directory, which exists
-  std::vector<Job> jobs;
+  std::vector<common::Job> jobs;
   bool json = false;       // lines of the log are JSON objects
   int linger_seconds = 0;  // how long the container outlives an agent that was told to stop
 };

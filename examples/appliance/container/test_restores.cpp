@@ -12,9 +12,9 @@
 #include <stdexcept>
 #include <utility>
 
-#include "backup/cluster_keys.hpp"
-#include "backup/verify.hpp"
-#include "backup/verify_schedule.hpp"
+#include "backup/tool/cluster_keys.hpp"
+#include "backup/tool/verify.hpp"
+#include "backup/tool/verify_schedule.hpp"
 #include "common/system/failure.hpp"
 #include "common/system/log.hpp"
 #include "common/system/process.hpp"
@@ -22,9 +22,11 @@
 namespace appliance {
 namespace {
 
+using namespace common;
+
 constexpr int minute_ms = 60'000;
 
-NodeBackups node_with(Backups plan) {
+backup::NodeBackups node_with(backup::Backups plan) {
   auto loaded = spilo::config::load({plan.server.node_file}, read_environment());
   if (!loaded.config) fail("{} can't be read", plan.server.node_file);
 
@@ -36,18 +38,18 @@ NodeBackups node_with(Backups plan) {
   return {std::move(*loaded.config), std::move(plan), "spilo-appliance"};
 }
 
-bool has_two_members(const NodeBackups& node) try {
-  return read_cluster(node).members.size() > 1;
+bool has_two_members(const backup::NodeBackups& node) try {
+  return backup::read_cluster(node).members.size() > 1;
 } catch (const std::runtime_error&) {
   return false;  // the agent logs the store's failures
 }
 
-[[noreturn]] void work_on_restores(const Backups& plan, bool is_asked_for) {
+[[noreturn]] void work_on_restores(const backup::Backups& plan, bool is_asked_for) {
   try {
     const auto node = node_with(plan);
-    clean_up_verification(node);
+    backup::clean_up_verification(node);
     while (!is_asked_for && !has_two_members(node)) ::poll(nullptr, 0, minute_ms);
-    follow_verify_schedule(node);
+    backup::follow_verify_schedule(node);
   } catch (const std::exception& problem) {
     write_log(false, std::string("error: backup: ") + problem.what());
   }
@@ -55,7 +57,7 @@ bool has_two_members(const NodeBackups& node) try {
 }
 
 // Gives each line of the worker and its tools the format of the container's log.
-void run_restore_worker(const Backups& plan, bool is_asked_for, bool json) {
+void run_restore_worker(const backup::Backups& plan, bool is_asked_for, bool json) {
   std::array<int, 2> ends{};
   if (::pipe2(ends.data(), O_CLOEXEC) != 0) return;
   const pid_t worker = ::fork();
@@ -79,7 +81,7 @@ void run_restore_worker(const Backups& plan, bool is_asked_for, bool json) {
 
 }  // namespace
 
-void keep_testing_restores(const Backups& plan, bool is_asked_for, bool json) {
+void keep_testing_restores(const backup::Backups& plan, bool is_asked_for, bool json) {
   if (plan.own.address.empty() || ::fork() != 0) return;
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   for (;;) {
@@ -89,10 +91,10 @@ void keep_testing_restores(const Backups& plan, bool is_asked_for, bool json) {
   }
 }
 
-std::string test_restore(const Backups& plan) try {
+std::string test_restore(const backup::Backups& plan) try {
   if (plan.own.address.empty())
     return "this node has no backups; name a repository, such as BACKUP_DIRECTORY";
-  verify_backup(node_with(plan), Occasion::command);
+  backup::verify_backup(node_with(plan), backup::Occasion::command);
   return {};
 } catch (const std::exception& problem) {
   return problem.what();

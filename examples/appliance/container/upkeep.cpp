@@ -7,6 +7,7 @@
 
 namespace appliance {
 
+using namespace common;
 using namespace std::chrono_literals;
 
 Upkeep::Upkeep(const spilo::config::Environment& environment,

@@ -36,7 +36,7 @@ class Upkeep {
   bool renew_certificates();
   bool watch_files();
 
-  Tls tls_;
+  common::Tls tls_;
   bool json_;
   NodeFile node_file_;
   DeclarationKeeper declarations_;

@@ -17,6 +17,7 @@ namespace appliance {
 namespace {
 
 namespace fs = std::filesystem;
+using namespace common;
 using namespace std::chrono_literals;
 
 // Before the exchange, `spare` is a link to the new copy of the WAL. Afterwards it is the old

@@ -6,16 +6,17 @@
 #include <functional>
 #include <vector>
 
-#include "appliance/declarations/session.hpp"
+#include "appliance/declarations/psql.hpp"
 #include "appliance/settings/draft.hpp"
-#include "common/backup/tools.hpp"
-#include "common/library/scram.hpp"
+#include "backup/engine/tools.hpp"
 #include "common/system/files.hpp"
 #include "common/system/log.hpp"
+#include "pg/base/scram.hpp"
 
 namespace appliance {
 namespace {
 
+using namespace common;
 namespace json = spilo::json;
 
 // This setting marks a database that the declarations have created, until its initial SQL has run.
@@ -40,7 +41,7 @@ std::string changed_attributes(const DeclaredRole& role, const json::Value& pres
 // The script of an extension runs as the superuser, and resolves names in its own schema and in
 // those of the extensions that it requires. A user's function, operator or domain there could take
 // the place of the intended one. Returns the description of such an object, or an empty text.
-std::string planted_object(const Session& session,
+std::string planted_object(const Psql& session,
                            const std::string& extension,
                            const std::string& schema) {
   constexpr const char* query = R"(
@@ -58,7 +59,7 @@ std::string planted_object(const Session& session,
 }
 
 // Returns an ordinary role that can create such an object at any moment, or an empty text.
-std::string creator_in_schemas(const Session& session,
+std::string creator_in_schemas(const Psql& session,
                                const std::string& extension,
                                const std::string& schema) {
   constexpr const char* query = R"(
@@ -74,7 +75,7 @@ std::string creator_in_schemas(const Session& session,
 
 class Applier {
  public:
-  Applier(const Server& server, bool json)
+  Applier(const backup::Server& server, bool json)
       : server_(server), json_(json), cluster_(server, "postgres") {}
 
   bool apply(const Declarations& declarations) {
@@ -187,7 +188,7 @@ class Applier {
     const bool unfinished = present.is_null() || present.get_bool("unfinished");
     if (present.is_null()) create_unfinished(database.name);
 
-    const Session session(server_, database.name);
+    const Psql session(server_, database.name);
     const int earlier_failures = failures_;
     for (const auto& extension : database.extensions)
       attempt(subject_, [&] { install(session, extension, unfinished); });
@@ -216,7 +217,7 @@ class Applier {
   }
 
   // Runs the initial SQL, and opens the database in the same transaction.
-  void finish(const Session& session, const DeclaredDatabase& database) const {
+  void finish(const Psql& session, const DeclaredDatabase& database) const {
     const auto first = fmt::format(
         "ALTER DATABASE {0} OWNER TO {1}; ALTER DATABASE {0} CONNECTION LIMIT -1; "
         "ALTER DATABASE {0} RESET {2}; SET ROLE {1}; SET search_path = \"$user\", public",
@@ -236,7 +237,7 @@ class Applier {
 
   // ---- extensions
 
-  void install(const Session& session, const DeclaredExtension& extension, bool closed) const {
+  void install(const Psql& session, const DeclaredExtension& extension, bool closed) const {
     const auto name = quoted_name(extension.name);
     const auto about = session.row(
         "SELECT v.*, installed_version FROM pg_available_extensions e JOIN "
@@ -283,9 +284,9 @@ class Applier {
     say("has the new extension " + name);
   }
 
-  const Server& server_;
+  const backup::Server& server_;
   const bool json_;
-  const Session cluster_;
+  const Psql cluster_;
   std::vector<DeclaredRole> roles_;
   std::string subject_;  // the role or database of the present attempt
   int failures_ = 0;
@@ -293,11 +294,11 @@ class Applier {
 
 }  // namespace
 
-bool apply_declarations(const Declarations& declarations, const Server& server, bool json) {
+bool apply_declarations(const Declarations& declarations, const backup::Server& server, bool json) {
   // A server also accepts writes while the agent creates or upgrades the cluster.
-  if (!leads(server)) return false;
+  if (!backup::leads(server)) return false;
 
-  set_login(server);
+  backup::set_login(server);
   return Applier(server, json).apply(declarations);
 }
 

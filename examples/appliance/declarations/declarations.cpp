@@ -15,6 +15,7 @@
 namespace appliance {
 namespace {
 
+using namespace common;
 using spilo::errc;
 using spilo::Error;
 namespace json = spilo::json;

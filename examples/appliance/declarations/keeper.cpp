@@ -17,6 +17,7 @@
 namespace appliance {
 namespace {
 
+using namespace common;
 using namespace std::chrono_literals;
 
 // Returns a text that changes when one of the files is written or replaced.
@@ -33,7 +34,7 @@ std::string versions_of(const std::vector<std::string>& files) {
 
 }  // namespace
 
-DeclarationKeeper::DeclarationKeeper(DeclarationSource source, Server server, bool json)
+DeclarationKeeper::DeclarationKeeper(DeclarationSource source, backup::Server server, bool json)
     : source_(std::move(source)),
       server_(std::move(server)),
       json_(json),

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "appliance/declarations/declarations.hpp"
-#include "common/backup/plan.hpp"
+#include "backup/engine/plan.hpp"
 
 namespace appliance {
 
@@ -17,7 +17,7 @@ class DeclarationKeeper {
  public:
   using Clock = std::chrono::steady_clock;
 
-  DeclarationKeeper(DeclarationSource source, Server server, bool json);
+  DeclarationKeeper(DeclarationSource source, backup::Server server, bool json);
 
   // Starts the child if this node has become a primary, if a file has changed, or if a failed
   // attempt is due again.
@@ -37,7 +37,7 @@ class DeclarationKeeper {
   void retry_later();
 
   DeclarationSource source_;
-  Server server_;
+  backup::Server server_;
   bool json_;
   std::string pid_file_;
   std::string stale_pid_file_;  // the version that a killed container has left behind

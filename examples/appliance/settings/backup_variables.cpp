@@ -11,20 +11,21 @@
 
 #include "appliance/settings/repository_variables.hpp"
 #include "appliance/settings/wording.hpp"
-#include "common/backup/catalog.hpp"
-#include "common/backup/settings.hpp"
-#include "common/library/config.hpp"
+#include "backup/engine/catalog.hpp"
+#include "backup/engine/settings.hpp"
 
+#include "config/archiving.hpp"
 #include "model/shell_word.hpp"
 #include "model/spelling.hpp"
 
 namespace appliance {
 namespace {
 
+using namespace common;
 using spilo::config::Environment;
 namespace json = spilo::json;
 
-bool is_remote(const Repository& repository) {
+bool is_remote(const backup::Repository& repository) {
   return repository.address.contains("://");
 }
 
@@ -62,7 +63,7 @@ std::string as_shell_commands(const Environment& variables) {
 
 class BackupReader {
  public:
-  BackupReader(const Environment& environment, const Server& server)
+  BackupReader(const Environment& environment, const backup::Server& server)
       : environment_(environment), lookup_(environment), server_(server) {}
 
   BackupSettings read() {
@@ -87,7 +88,7 @@ class BackupReader {
     out_.warnings.push_back(fmt::format("{}: {}", name, sentence));
   }
 
-  std::string field(BackupField which, const char* name) {
+  std::string field(backup::BackupField which, const char* name) {
     names_.names[which] = name;
     const auto* text = find(name);
     return text == nullptr ? std::string() : *text;
@@ -128,7 +129,7 @@ class BackupReader {
     // for both. If both variables are set, use the method for WAL.
     const bool of_wal = find("WALG_COMPRESSION_METHOD") != nullptr;
     options_.compression =
-        field(BackupField::compression,
+        field(backup::BackupField::compression,
               of_wal ? "WALG_COMPRESSION_METHOD" : "WALG_BACKUP_COMPRESSION_METHOD");
     options_.upload_processes = number("WALG_UPLOAD_CONCURRENCY");
     options_.download_processes = number("WALG_DOWNLOAD_CONCURRENCY");
@@ -153,7 +154,7 @@ class BackupReader {
     names_.names.merge(wording_for(out_.wording).names);
     names_.names.insert(reader.names().names.begin(), reader.names().names.end());
 
-    auto planned = plan_backups(options_, server_);
+    auto planned = backup::plan_backups(options_, server_);
     for (const auto& problem : planned.errors) out_.errors.push_back(problem.text(names_));
     for (const auto& problem : planned.warnings) out_.warnings.push_back(problem.text(names_));
     out_.backups = std::move(planned.plan);
@@ -180,24 +181,25 @@ class BackupReader {
   }
 
   void read_schedules() {
-    options_.full_schedule = field(BackupField::full_schedule, "BACKUP_SCHEDULE");
+    options_.full_schedule = field(backup::BackupField::full_schedule, "BACKUP_SCHEDULE");
     options_.differential_schedule =
-        field(BackupField::differential_schedule, "BACKUP_SCHEDULE_DIFF");
+        field(backup::BackupField::differential_schedule, "BACKUP_SCHEDULE_DIFF");
     options_.incremental_schedule =
-        field(BackupField::incremental_schedule, "BACKUP_SCHEDULE_INCR");
+        field(backup::BackupField::incremental_schedule, "BACKUP_SCHEDULE_INCR");
     auto& verify = options_.verify_schedule;
-    verify = field(BackupField::verify_schedule, "BACKUP_SCHEDULE_VERIFY");
+    verify = field(backup::BackupField::verify_schedule, "BACKUP_SCHEDULE_VERIFY");
     if (verify.empty()) verify = "0 4 * * 0";
     if (flag_of(verify) == false) verify.clear();
-    options_.verify_dir = field(BackupField::verify_dir, "BACKUP_VERIFY_DIR");
-    options_.keep = number(names_.names[BackupField::keep] = "BACKUP_NUM_TO_RETAIN");
-    options_.keep_days = number(names_.names[BackupField::keep_days] = "BACKUP_DAYS_TO_RETAIN");
+    options_.verify_dir = field(backup::BackupField::verify_dir, "BACKUP_VERIFY_DIR");
+    options_.keep = number(names_.names[backup::BackupField::keep] = "BACKUP_NUM_TO_RETAIN");
+    options_.keep_days =
+        number(names_.names[backup::BackupField::keep_days] = "BACKUP_DAYS_TO_RETAIN");
     const auto* from_replica = find("WALG_BACKUP_FROM_REPLICA");
     options_.from_replica = from_replica != nullptr && flag_of(*from_replica).value_or(false);
   }
 
   void read_tool_options() {
-    std::istringstream words(field(BackupField::tool_options, "BACKUP_OPTIONS"));
+    std::istringstream words(field(backup::BackupField::tool_options, "BACKUP_OPTIONS"));
     for (std::string word; words >> word;) {
       const auto equals = word.find('=');
       if (equals == word.npos)
@@ -229,9 +231,9 @@ class BackupReader {
     const auto* given = find("CLONE_TARGET_TIME");
     if (given == nullptr) return {};
     auto text = *given;
-    if (!time_with_zone(text))
-      error(names_[BackupField::target_time],
-            fmt::format("{}, but is \"{}\"", needs_time_zone, text));
+    if (!backup::time_with_zone(text))
+      error(names_[backup::BackupField::target_time],
+            fmt::format("{}, but is \"{}\"", backup::needs_time_zone, text));
     return text;
   }
 
@@ -267,25 +269,25 @@ class BackupReader {
                    "CLONE_BACKUP_DIRECTORY or CLONE_WAL_S3_BUCKET");
     const auto variable = fmt::format("{}{}", has_own ? "CLONE_" : "", place->variable);
     if (scope == nullptr && !place->variable.ends_with("PREFIX"))
-      return error(names_[BackupField::source_scope],
+      return error(names_[backup::BackupField::source_scope],
                    "is not set; it is the name of the cluster to clone");
     auto& source = out_.backups.source;
     const auto options = reader.read(*place, variable, scope == nullptr ? std::string() : *scope);
-    out_.backups.names.names[BackupField::source_repository] = variable;
-    std::vector<FieldProblem> problems;
-    source = plan_source(options, options_, server_, problems);
+    out_.backups.names.names[backup::BackupField::source_repository] = variable;
+    std::vector<backup::FieldProblem> problems;
+    source = backup::plan_source(options, options_, server_, problems);
     for (const auto& problem : problems) out_.errors.push_back(problem.text(reader.names()));
     if (in_place)
       check_in_place();
     else if (source.address == out_.backups.own.address)
-      return error(scope == nullptr ? variable : names_[BackupField::source_scope],
+      return error(scope == nullptr ? variable : names_[backup::BackupField::source_scope],
                    fmt::format("names {}, into which this cluster would archive, too; give this "
                                "cluster another {} or another {}, such as "
                                "-2, on each of its nodes. If that cluster is lost and this one "
                                "takes its place, set CLONE_IN_PLACE=true",
                                source.address,
-                               names_[BackupField::scope],
-                               names_[BackupField::suffix]));
+                               names_[backup::BackupField::scope],
+                               names_[backup::BackupField::suffix]));
     auto variables = reader.tool_variables(options);
     if (walg)
       variables.merge(walg_variables(
@@ -304,17 +306,17 @@ class BackupReader {
           fmt::format("needs the cluster's own repository as the source, but the source is "
                       "{}; correct {} and {}",
                       source,
-                      names_[BackupField::source_scope],
-                      names_[BackupField::source_suffix]));
+                      names_[backup::BackupField::source_scope],
+                      names_[backup::BackupField::source_suffix]));
     const auto refuse = [&](const std::string& name) {
       error(
           name,
           fmt::format("can't be used with CLONE_IN_PLACE, because the later backups in {} would "
                       "not fit the cluster; set another {}, such as -2, in place of CLONE_IN_PLACE",
                       own,
-                      names_[BackupField::suffix]));
+                      names_[backup::BackupField::suffix]));
     };
-    if (find("CLONE_TARGET_TIME") != nullptr) refuse(names_[BackupField::target_time]);
+    if (find("CLONE_TARGET_TIME") != nullptr) refuse(names_[backup::BackupField::target_time]);
     if (find("CLONE_TARGET_TIMELINE") != nullptr) refuse("CLONE_TARGET_TIMELINE");
   }
 
@@ -327,7 +329,7 @@ class BackupReader {
     add("bootstrap.method", "clone", "CLONE_METHOD");
     add("bootstrap.clone.command", "spilo-appliance restore", "CLONE_METHOD");
     add("bootstrap.clone.keep_existing_recovery_conf", true, "CLONE_METHOD");
-    add("bootstrap.clone.config", source_conf(server_.run_dir), "CLONE_METHOD");
+    add("bootstrap.clone.config", backup::source_conf(server_.run_dir), "CLONE_METHOD");
     add("bootstrap.clone.address", source.address, "CLONE_METHOD");
     if (!server_.majors.empty())
       add("bootstrap.clone.majors",
@@ -345,10 +347,12 @@ class BackupReader {
     } else if (in_place) {
       add("bootstrap.clone.in_place", "yes", "CLONE_IN_PLACE");
     } else {
-      add("bootstrap.clone.own", own_conf(server_.run_dir), "CLONE_METHOD");
+      add("bootstrap.clone.own", backup::own_conf(server_.run_dir), "CLONE_METHOD");
     }
     if (walg)
-      add("bootstrap.clone.walg", variables_file(source_conf(server_.run_dir)), "CLONE_METHOD");
+      add("bootstrap.clone.walg",
+          backup::variables_file(backup::source_conf(server_.run_dir)),
+          "CLONE_METHOD");
     if (const auto time = target_time(); !time.empty())
       add("bootstrap.clone.time", time, "CLONE_TARGET_TIME");
     if (const auto* line = find("CLONE_TARGET_TIMELINE"))
@@ -370,14 +374,14 @@ class BackupReader {
       if (of_source || !out.contains(plain)) out[plain] = text;
       if (of_source || out_.backups.own.address.empty()) lookup_.used.insert(name);
     }
-    const auto kind = place.storage == Storage::s3    ? "S3"
-                      : place.storage == Storage::gcs ? "GS"
-                                                      : "AZ";
-    const auto scheme = place.storage == Storage::s3    ? "s3"
-                        : place.storage == Storage::gcs ? "gs"
-                                                        : "azure";
+    const auto kind = place.storage == backup::Storage::s3    ? "S3"
+                      : place.storage == backup::Storage::gcs ? "GS"
+                                                              : "AZ";
+    const auto scheme = place.storage == backup::Storage::s3    ? "s3"
+                        : place.storage == backup::Storage::gcs ? "gs"
+                                                                : "azure";
     auto address = *find(variable);
-    if (place.storage == Storage::directory) {
+    if (place.storage == backup::Storage::directory) {
       out["WALG_FILE_PREFIX"] = fmt::format("{}/{}", address, directory);
     } else {
       if (!place.variable.ends_with("PREFIX"))
@@ -389,15 +393,15 @@ class BackupReader {
 
   const Environment& environment_;
   Lookup lookup_;
-  const Server& server_;
-  BackupOptions options_;
-  FieldNames names_;
+  const backup::Server& server_;
+  backup::BackupOptions options_;
+  backup::FieldNames names_;
   BackupSettings out_;
 };
 
 }  // namespace
 
-BackupSettings make_backups(const Environment& environment, const Server& server) {
+BackupSettings make_backups(const Environment& environment, const backup::Server& server) {
   return BackupReader(environment, server).read();
 }
 

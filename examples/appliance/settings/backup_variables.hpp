@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "common/backup/plan.hpp"
+#include "backup/engine/plan.hpp"
 #include "spilo/config/load.hpp"
 #include "spilo/core/json.hpp"
 
@@ -22,9 +22,10 @@ struct BackupSettings {
   std::vector<std::string> errors, warnings;
   std::set<std::string> used;  // the variables that were read
   std::string wording;         // see wording_for()
-  Backups backups;
+  backup::Backups backups;
 };
 
-BackupSettings make_backups(const spilo::config::Environment& environment, const Server& server);
+BackupSettings make_backups(const spilo::config::Environment& environment,
+                            const backup::Server& server);
 
 }  // namespace appliance

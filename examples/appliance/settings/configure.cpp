@@ -20,6 +20,7 @@
 
 namespace appliance {
 
+using namespace common;
 using namespace spilo;
 
 namespace {
@@ -184,7 +185,7 @@ std::string socket_directory(const Draft& draft) {
 // Sets the options for archiving, backups and clones that make_backups() returns. Values that the user
 // has set are kept, except for archive_mode.
 void set_backups(Draft& draft) {
-  Server server;
+  backup::Server server;
   server.scope = draft.text("scope");
   server.name = draft.text("name");
   server.run_dir = draft.out.run_dir;
@@ -207,7 +208,7 @@ void set_backups(Draft& draft) {
   const auto& plan = draft.out.backups;
   for (const char* other : {"archive_command", "archive_library"})
     if (!plan.own.address.empty() && draft.parameter(other) != nullptr)
-      draft.error(plan.names[BackupField::repository],
+      draft.error(plan.names[backup::BackupField::repository],
                   fmt::format("can't be used together with {}; keep one of them", other));
   // An existing cluster must still start: its repository is not encrypted, and can't change.
   const auto passphrase = draft.environment.find("BACKUP_PASSPHRASE");

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "appliance/declarations/declarations.hpp"
-#include "common/backup/plan.hpp"
+#include "backup/engine/plan.hpp"
 #include "common/postgres/tls.hpp"
 #include "common/system/schedule.hpp"
 #include "spilo/config/load.hpp"
@@ -35,10 +35,10 @@ struct Configuration {
   std::map<std::string, std::string> sources;  // key -> the variable or other source of its value
   std::string run_dir;                         // directory for the socket and the configuration
   std::string roles_sql;                       // runs once in a new cluster; empty: nothing to do
-  Backups backups;
+  backup::Backups backups;
   std::string clone_script;  // copies another cluster's data into a new one; empty: nothing to do
-  std::vector<Job> jobs;     // run by process 1
-  Tls tls;
+  std::vector<common::Job> jobs;  // run by process 1
+  common::Tls tls;
   DeclarationSource declarations;
   std::string user_file;  // AGENT_CONFIGURATION_FILE; empty: none
   std::string wal_dir;    // empty: the WAL is in the data directory

@@ -4,10 +4,11 @@
 
 #include <utility>
 
-#include "common/library/config.hpp"
+#include "config/sources.hpp"
 
 namespace appliance {
 
+using namespace common;
 using namespace spilo;
 
 Draft::Draft(const config::Environment& given_environment, const Facts& given_facts)

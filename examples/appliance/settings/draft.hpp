@@ -57,7 +57,7 @@ class Draft {
               const std::string& from);
 
   const spilo::config::Environment& environment;
-  mutable Lookup lookup;
+  mutable common::Lookup lookup;
   const Facts& facts;
   Configuration out;
   // By the section of a store: the variable that has switched this store on.

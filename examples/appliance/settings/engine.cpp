@@ -8,6 +8,7 @@
 
 namespace appliance {
 
+using namespace common;
 using namespace spilo;
 
 namespace {

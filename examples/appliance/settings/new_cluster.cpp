@@ -87,7 +87,7 @@ void set_clone(Draft& draft) {
   if (!draft.out.backups.own.address.empty())
     draft.out.clone_script =
         fmt::format("spilo-appliance restore --role=new --own={} --wording={} || exit 1\n",
-                    spilo::shell_word(own_conf(draft.out.run_dir)),
+                    spilo::shell_word(backup::own_conf(draft.out.run_dir)),
                     draft.out.wording);
   const auto& wal_dir = draft.out.wal_dir;
   const auto wal_option =

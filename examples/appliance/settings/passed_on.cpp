@@ -6,13 +6,15 @@
 
 #include "appliance/settings/steps.hpp"
 #include "appliance/settings/variables.hpp"
-#include "common/library/config.hpp"
 #include "config/sample.hpp"
+#include "config/sources.hpp"
+#include "config/store_settings.hpp"
 #include "config/yaml.hpp"
 #include "model/spelling.hpp"
 
 namespace appliance {
 
+using namespace common;
 using namespace spilo;
 
 namespace {

@@ -5,7 +5,7 @@
 #include <string_view>
 #include <vector>
 
-#include "common/backup/options.hpp"
+#include "backup/engine/options.hpp"
 #include "common/system/lookup.hpp"
 #include "spilo/config/load.hpp"
 
@@ -15,41 +15,43 @@ namespace appliance {
 // is the complete address. Otherwise each cluster gets its own directory below the value.
 struct Place {
   std::string_view variable;
-  Storage storage;
+  backup::Storage storage;
 };
 
 class RepositoryReader {
  public:
   // `clone`: read the variables that describe the source of a clone. They have the prefix CLONE_.
-  RepositoryReader(Lookup& lookup, bool clone, std::vector<std::string>& errors);
+  RepositoryReader(common::Lookup& lookup, bool clone, std::vector<std::string>& errors);
 
   // Returns the variable that tells where the repository is, or null if none is set.
   const Place* find_place();
   // `variable` is the full name of the variable in `place`. It has the prefix CLONE_ if the user
   // has set the variable with this prefix.
-  RepositoryOptions read(const Place& place, const std::string& variable, const std::string& scope);
+  backup::RepositoryOptions read(const Place& place,
+                                 const std::string& variable,
+                                 const std::string& scope);
   // Returns the variables from which read() has filled the fields.
-  const FieldNames& names() const { return names_; }
+  const backup::FieldNames& names() const { return names_; }
   // Returns the name of the directory in which the Spilo image keeps wal-g's backups of a cluster.
   // For NAMESPACE=default this name has no prefix. The name of pgBackRest's directory has one, and
   // must keep it: existing clusters have their backups there.
   std::string walg_directory(const std::string& scope) const;
   // Returns the variables that the tools need for this repository. An empty value hides the
   // container's variable of that name.
-  spilo::config::Environment tool_variables(const RepositoryOptions& options) const;
+  spilo::config::Environment tool_variables(const backup::RepositoryOptions& options) const;
 
  private:
   std::string directory(const std::string& scope) const;  // of pgBackRest
   std::string with_affixes(const std::string& prefix, const std::string& scope) const;
   std::string named(std::string_view name) const;
   std::string value(std::string_view name) const;
-  std::string field(BackupField which, std::string_view name);
-  S3Options read_s3();
+  std::string field(backup::BackupField which, std::string_view name);
+  backup::S3Options read_s3();
 
-  Lookup& lookup_;
+  common::Lookup& lookup_;
   const bool clone_;
   std::vector<std::string>& errors_;
-  FieldNames names_;
+  backup::FieldNames names_;
 };
 
 }  // namespace appliance

@@ -7,6 +7,8 @@
 
 namespace appliance {
 
+using namespace common;
+
 namespace {
 
 // Returns an empty text if the superuser logs in with a certificate.

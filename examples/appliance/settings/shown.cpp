@@ -46,7 +46,7 @@ void show(const json::Value& value,
 }
 
 // Adds the options of pgBackRest that describe `repository`.
-void show_repository(const Repository& repository,
+void show_repository(const backup::Repository& repository,
                      std::string_view group,
                      const std::string& variable,
                      std::string& out) {
@@ -71,8 +71,8 @@ std::string shown(const Configuration& configuration) {
   std::string out;
   show(configuration.document, "", configuration.sources, out);
   const auto& plan = configuration.backups;
-  show_repository(plan.own, "backups", plan.names[BackupField::repository], out);
-  show_repository(plan.source, "clone", plan.names[BackupField::source_repository], out);
+  show_repository(plan.own, "backups", plan.names[backup::BackupField::repository], out);
+  show_repository(plan.source, "clone", plan.names[backup::BackupField::source_repository], out);
   return out;
 }
 

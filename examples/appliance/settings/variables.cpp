@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "common/backup/plan.hpp"
+#include "backup/engine/plan.hpp"
 
 namespace appliance {
 namespace {
@@ -267,7 +267,7 @@ constexpr Variable table[] = {
      "Encrypts the repository. It can't be changed later, and without it no backup can be read."},
     {"BACKUP_SCHEDULE",
      Type::text,
-     nightly_schedule,
+     backup::nightly_schedule,
      "",
      "When full backups are made, as in a crontab, in UTC."},
     {"BACKUP_SCHEDULE_DIFF",

@@ -3,12 +3,12 @@
 
 #include <string>
 
-#include "common/backup/options.hpp"
+#include "backup/engine/options.hpp"
 
 namespace appliance {
 
 // `variable` is HELM_RELEASE if the chart has set the variables. Otherwise it is the variable that
 // names the repository.
-FieldNames wording_for(const std::string& variable);
+backup::FieldNames wording_for(const std::string& variable);
 
 }  // namespace appliance

@@ -11,7 +11,7 @@
 
 #include "common/system/files.hpp"
 
-namespace appliance {
+namespace common {
 
 namespace {
 
@@ -68,4 +68,4 @@ bool is_wal_place(const std::string& path, const std::string& wal_dir) {
           path.find_first_not_of("0123456789", wal_dir.size() + 1) == std::string::npos);
 }
 
-}  // namespace appliance
+}  // namespace common

@@ -6,7 +6,7 @@
 
 #include "spilo/core/json.hpp"
 
-namespace appliance {
+namespace common {
 
 // Returns the major version of PostgreSQL to which the data directory belongs, or 0 if it has no
 // data.
@@ -28,4 +28,4 @@ std::string free_wal_place(const std::string& wal_dir);
 // True if free_wal_place() can return `path`.
 bool is_wal_place(const std::string& path, const std::string& wal_dir);
 
-}  // namespace appliance
+}  // namespace common

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-namespace appliance {
+namespace common {
 
 namespace {
 
@@ -30,4 +30,4 @@ std::vector<SizedParameter> parameters_for_processors(int count) {
           {of_node, "max_parallel_workers", std::max(count, 1)}};
 }
 
-}  // namespace appliance
+}  // namespace common

@@ -7,7 +7,7 @@
 
 #include "spilo/core/json.hpp"
 
-namespace appliance {
+namespace common {
 
 struct SizedParameter {
   std::string section;  // "postgresql" for one node, or "bootstrap.dcs.postgresql" for the cluster
@@ -19,4 +19,4 @@ struct SizedParameter {
 std::vector<SizedParameter> parameters_for_memory(std::int64_t mib, int parts);
 std::vector<SizedParameter> parameters_for_processors(int count);
 
-}  // namespace appliance
+}  // namespace common

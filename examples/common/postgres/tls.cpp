@@ -14,7 +14,7 @@
 
 #include "common/system/files.hpp"
 
-namespace appliance {
+namespace common {
 namespace {
 
 template <auto end>
@@ -183,4 +183,4 @@ Refreshed refresh(const Tls& tls, std::time_t now, std::string& problem) {
   return changed ? Refreshed::changed : Refreshed::unchanged;
 }
 
-}  // namespace appliance
+}  // namespace common

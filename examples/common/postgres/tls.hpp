@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-namespace appliance {
+namespace common {
 
 struct TlsFile {
   std::string variable;  // for messages
@@ -48,4 +48,4 @@ enum class Refreshed { unchanged, changed, failed };
 // set to a message.
 Refreshed refresh(const Tls& tls, std::time_t now, std::string& problem);
 
-}  // namespace appliance
+}  // namespace common

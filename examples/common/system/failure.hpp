@@ -3,24 +3,29 @@
 
 #include <fmt/format.h>
 
+#include <cerrno>
 #include <stdexcept>
+#include <string>
 #include <string_view>
+#include <system_error>
 #include <utility>
 
-#include "spilo/core/error.hpp"
-
-namespace appliance {
+namespace common {
 
 template <class... Arguments>
 [[noreturn]] void fail(fmt::format_string<Arguments...> text, Arguments&&... arguments) {
   throw std::runtime_error(fmt::format(text, std::forward<Arguments>(arguments)...));
 }
 
-// Returns the value, or fails with `beginning` and the detail of the error.
-template <class T>
-T or_throw(spilo::Result<T> result, std::string_view beginning = {}) {
+// Returns the value of a spilo::Result, or fails with `beginning` and the detail of the error.
+template <class Result>
+typename Result::value_type or_throw(Result result, std::string_view beginning = {}) {
   if (result.has_error()) fail("{}{}", beginning, result.error().detail());
   return std::move(result).value();
 }
 
-}  // namespace appliance
+inline std::string last_system_error() {
+  return std::generic_category().message(errno);
+}
+
+}  // namespace common

@@ -4,7 +4,7 @@
 
 #include "spilo/core/json.hpp"
 
-namespace appliance {
+namespace common {
 
 std::string log_line(bool json, std::string_view source, std::string_view text) {
   if (!json) return std::string(text) + '\n';
@@ -19,4 +19,4 @@ void write_log(bool json, std::string_view text) {
   std::fflush(stdout);
 }
 
-}  // namespace appliance
+}  // namespace common

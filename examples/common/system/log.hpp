@@ -4,11 +4,11 @@
 #include <string>
 #include <string_view>
 
-namespace appliance {
+namespace common {
 
 // Returns the text as one line. With `json` the line is a JSON object like those in the agent's
 // log.
 std::string log_line(bool json, std::string_view source, std::string_view text);
 void write_log(bool json, std::string_view text);
 
-}  // namespace appliance
+}  // namespace common

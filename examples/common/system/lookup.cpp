@@ -5,7 +5,7 @@
 
 #include "model/spelling.hpp"
 
-namespace appliance {
+namespace common {
 
 std::optional<bool> flag_of(std::string_view text) {
   const auto word = spilo::lower_case(text);
@@ -38,4 +38,4 @@ bool is_service_link(std::string_view name, std::string_view text) {
                              [&](const char* part) { return name.contains(part); });
 }
 
-}  // namespace appliance
+}  // namespace common

@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-namespace appliance {
+namespace common {
 
 // flag_of() reads a value of the type flag, and number_of() reads a value of the type integer.
 std::optional<bool> flag_of(std::string_view text);
@@ -33,4 +33,4 @@ bool starts_with_any(std::string_view name, std::initializer_list<std::string_vi
 // ETCD_PORT=tcp://10.0.0.1:2379 for the service etcd. It does not configure this program.
 bool is_service_link(std::string_view name, std::string_view text);
 
-}  // namespace appliance
+}  // namespace common

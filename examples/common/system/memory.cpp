@@ -8,7 +8,7 @@
 #include <cstdint>
 #include <cstring>
 
-namespace spilo {
+namespace common {
 namespace {
 
 // Returns true if the loader has changed this object's code in memory (text relocations). The pages
@@ -53,4 +53,4 @@ void keep_heap_small() noexcept {
   ::mallopt(M_TRIM_THRESHOLD, 128 << 10);
 }
 
-}  // namespace spilo
+}  // namespace common

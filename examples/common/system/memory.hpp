@@ -1,7 +1,7 @@
 // Keeps the resident memory of a daemon small.
 #pragma once
 
-namespace spilo {
+namespace common {
 
 // Frees memory that only the start needed: unused heap, and pages with code of programs and
 // libraries that ran only during the start. These pages stay in the kernel's page cache, so the
@@ -13,4 +13,4 @@ void give_back_startup_memory() noexcept;
 // large allocation, such as those of a major upgrade. Call this before a second thread starts.
 void keep_heap_small() noexcept;
 
-}  // namespace spilo
+}  // namespace common

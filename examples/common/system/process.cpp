@@ -18,7 +18,7 @@
 #include "os/pidfd.hpp"
 #include "os/spawn.hpp"
 
-namespace appliance {
+namespace common {
 namespace {
 
 using namespace std::chrono_literals;
@@ -153,4 +153,4 @@ std::map<std::string, std::string> read_environment() {
   return spilo::front::environment();
 }
 
-}  // namespace appliance
+}  // namespace common

@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-namespace appliance {
+namespace common {
 
 using Words = std::vector<std::string>;
 
@@ -52,4 +52,4 @@ std::string one_line(std::string_view text);
 
 std::map<std::string, std::string> read_environment();
 
-}  // namespace appliance
+}  // namespace common

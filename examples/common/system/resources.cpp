@@ -12,7 +12,7 @@
 
 #include "common/system/files.hpp"
 
-namespace appliance {
+namespace common {
 
 namespace {
 
@@ -96,4 +96,4 @@ int processors(const std::string& root) {
   return std::max(1, static_cast<int>(std::ceil(out)));
 }
 
-}  // namespace appliance
+}  // namespace common

@@ -5,7 +5,7 @@
 #include <optional>
 #include <string>
 
-namespace appliance {
+namespace common {
 
 // Return the memory and the number of processors that this process can use: the limits of its
 // control groups (v1 or v2), or what the machine has. For tests, `root` is a prefix of /proc and
@@ -17,4 +17,4 @@ int processors(const std::string& root = "");
 // The cache of files counts as free.
 std::optional<std::int64_t> memory_left_mib(const std::string& root = "");
 
-}  // namespace appliance
+}  // namespace common

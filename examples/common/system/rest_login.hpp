@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-namespace appliance {
+namespace common {
 
 constexpr const char* rest_user = "spilo";
 
@@ -30,4 +30,4 @@ inline std::string rest_password(std::string_view superuser_password) {
   return made ? fmt::format("{:02x}", fmt::join(key, "")) : "";
 }
 
-}  // namespace appliance
+}  // namespace common

@@ -15,7 +15,7 @@
 #include "core/numbers.hpp"
 #include "model/spelling.hpp"
 
-namespace appliance {
+namespace common {
 namespace {
 
 constexpr std::array<std::string_view, 12> month_names = {
@@ -225,4 +225,4 @@ void Scheduler::stop() {
     if (entry.child > 0) ::kill(-entry.child, SIGTERM);
 }
 
-}  // namespace appliance
+}  // namespace common

@@ -14,7 +14,7 @@
 
 #include "spilo/core/time.hpp"
 
-namespace appliance {
+namespace common {
 
 // Points in time, described by the five fields of cron: minute, hour, day, month, weekday.
 class Schedule {
@@ -85,4 +85,4 @@ class Scheduler {
   bool stopped_ = false;
 };
 
-}  // namespace appliance
+}  // namespace common

@@ -36,8 +36,8 @@ void derive_rest_login() {
   if (password == nullptr ||
       first_variable({"SPILO_RESTAPI_USERNAME", "PATRONI_RESTAPI_USERNAME"}) != nullptr)
     return;
-  ::setenv("SPILO_RESTAPI_USERNAME", appliance::rest_user, 1);
-  ::setenv("SPILO_RESTAPI_PASSWORD", appliance::rest_password(password).c_str(), 1);
+  ::setenv("SPILO_RESTAPI_USERNAME", common::rest_user, 1);
+  ::setenv("SPILO_RESTAPI_PASSWORD", common::rest_password(password).c_str(), 1);
 }
 
 }  // namespace
