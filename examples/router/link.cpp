@@ -37,7 +37,7 @@ constexpr const char* with_memberships =
     "FROM pg_auth_members JOIN pg_roles m ON m.oid = member JOIN pg_roles g ON g.oid = roleid";
 constexpr const char* router_key = "current_setting('spilo.router_key', true)";
 constexpr const char* refused_logins = "SELECT username, '' AS secret FROM spilo.refused_roles()";
-// An agent of release 0.4 does not create this table, so it can appear while a link is open.
+// The agent creates this table, so it can appear while a link is open.
 constexpr const char* has_served_table =
     "SELECT has_table_privilege(to_regclass('spilo.served'), 'UPDATE')";
 constexpr const char* last_served =

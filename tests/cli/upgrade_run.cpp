@@ -168,8 +168,8 @@ TEST_CASE_FIXTURE(PlayedAgents, "upgrade --keep refuses a member that is no safe
   refuses("n3", "strict synchronous mode needs 1");
   put("members/n2", tagged("nofailover"));
   refuses("n2", "forbid it to lead");
-  put("members/n2", R"({"can_upgrade":true,"state":"running","replication_state":"streaming"})");
-  refuses("n3", "n2 runs an earlier libspilo");
+  put("members/n2", R"({"state":"running","replication_state":"streaming"})");
+  refuses("n3", "n2 runs Patroni");
   CHECK(ctl({"upgrade", "--to", "18", "--keep", ""}).code == 2);
   CHECK(has(ctl({"upgrade", "--rollback"}).err, "only a backup leads back"));
   CHECK(ctl({"upgrade", "--finalize"}).code == 3);

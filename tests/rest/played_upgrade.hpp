@@ -9,7 +9,7 @@ namespace spilo::test {
 
 // The key of a member that can take part.
 inline std::string upgradable_member(bool leads) {
-  return std::string(R"({"can_upgrade":true,"sets_defaults":true,"state":"running",)") +
+  return std::string(R"({"level":2,"state":"running",)") +
          (leads ? R"("role":"primary"})" : R"("role":"replica","replication_state":"streaming"})");
 }
 

@@ -54,7 +54,7 @@ TEST_CASE_FIXTURE(Cluster, "upgrade: each obstacle prevents a run, and names its
       {"config", R"({"standby_cluster":{"host":"a"}})", "standby cluster"},
       {"leader", "n2", "no running primary"},
       {"failover", R"({"leader":"n1","member":"n2"})", "spiloctl flush"},
-      {"members/n2", R"({"can_upgrade":true,"state":"running"})", "n2 does not stream"},
+      {"members/n2", R"({"level":2,"state":"running"})", "n2 does not stream"},
       {"members/n1", R"({"state":"running","role":"primary"})", "n1 runs Patroni"}};
   put("failover", "{}");
   for (const auto& [key, value, cure] : cases) {

@@ -194,7 +194,7 @@ TEST_CASE("decide: an empty data directory") {
          c.memory.bootstrapped_here = true;
          c.memory.claim_session = SessionId("s1");
          c.cluster().config.reset();
-         c.id.sets_defaults = true;
+         c.id.level = ProtocolLevel::own;
          c.id.bootstrap_dcs = json::Value::object();
        },
        "bootstrap",

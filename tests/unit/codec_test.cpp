@@ -524,3 +524,17 @@ TEST_CASE("mutated documents never break a reader") {
   }
   CHECK(read > 100);  // enough mutants are still valid JSON to test the functions above
 }
+
+TEST_CASE("a member's protocol level is read and written in the form of release 0.5.0, too") {
+  const auto read = [](std::string_view text) { return codec::parse_member(NodeName("a"), text); };
+  CHECK_FALSE(read(R"({"state":"running"})").knows(Feature::signed_requests));
+  CHECK_FALSE(read(R"({"level":-1})").knows(Feature::signed_requests));
+  CHECK(read(R"({"sets_defaults":true})").knows(Feature::signed_requests));
+  CHECK(read(R"({"level":4294967296})").knows(Feature::signed_requests));
+
+  Member own;
+  own.level = ProtocolLevel::own;
+  const auto key = codec::dump_member(own);
+  CHECK((read(key).level == ProtocolLevel::own));
+  CHECK(key.contains(R"("can_upgrade":true,"sets_defaults":true)"));
+}

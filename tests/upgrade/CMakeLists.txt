@@ -8,14 +8,13 @@ function(spilo_upgrade_test name script argument commit cost)
 endfunction()
 
 # Upgrades a cluster of each release that may run beside this build. libspilo/manual/upgrading.md names the oldest one.
-foreach(commit 05f38def 307807c3)
+foreach(commit 307807c3)
   foreach(store etcd sqlite)
     spilo_upgrade_test(upgrade_${store}_${commit} upgrade_test.sh ${store} ${commit} 300)
   endforeach()
 endforeach()
-spilo_soak(upgrade_sqlite_05f38def upgrade_sqlite_307807c3)
+spilo_soak(upgrade_sqlite_307807c3)
 
 # Failovers of a cluster in which one node has an agent of a release that may run beside this one, or Patroni.
-spilo_upgrade_test(upgrade_mixed_05f38def mixed_test.sh fenced 05f38def 100)
 spilo_upgrade_test(upgrade_mixed_307807c3 mixed_test.sh fenced 307807c3 100)
 spilo_upgrade_test(upgrade_mixed_patroni mixed_test.sh patroni "" 100)

@@ -109,11 +109,11 @@ struct Identity {
   // True if no agent has managed this data directory before. Then no store has a record of the
   // cluster to which the data belong.
   bool new_to_stores = false;
-  bool can_upgrade = false;     // as Member::can_upgrade
   bool logs_heartbeats = true;  // false: an idle node does not repeat its last line in the log
   std::string zone = {};        // the setting `site`; empty: none
-  bool sets_defaults = false;   // as Member::sets_defaults
   int installed_version = 0;    // of the binaries, as NodeView::server_version; 0: unknown
+  ProtocolLevel level = ProtocolLevel::none;  // the simulator also runs agents without a level
+  bool knows(Feature feature) const noexcept { return level >= first_level_with(feature); }
   bool operator==(const Identity&) const = default;
 };
 

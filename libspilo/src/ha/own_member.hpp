@@ -15,8 +15,7 @@ inline Member member_with(const Identity& id) {
   me.version = id.version;
   me.tags = id.tags;
   me.zone = id.zone;
-  me.can_upgrade = id.can_upgrade;
-  me.sets_defaults = id.sets_defaults;
+  me.level = id.level;
   return me;
 }
 

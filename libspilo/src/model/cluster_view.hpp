@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "model/dynamic_config.hpp"
+#include "model/protocol_level.hpp"
 #include "model/tags.hpp"
 #include "spilo/core/ids.hpp"
 #include "spilo/core/json.hpp"
@@ -93,13 +94,12 @@ struct Member {
   // True if the member of a standby cluster is on a newer timeline, but lacks much of the last leader's
   // WAL. Such a member does not take the lock. libspilo only.
   bool branched_early = false;
-  bool can_fence = false;    // as NodeView::can_fence; libspilo only
-  bool can_upgrade = false;  // its agent takes part in a major upgrade; libspilo only
-  std::string zone = {};     // the field `site`; empty: none
+  bool can_fence = false;  // as NodeView::can_fence; libspilo only
+  std::string zone = {};   // the field `site`; empty: none
   // What this replica lacks to do a primary's whole job, such as a library. libspilo only.
   std::vector<std::string> unfit = {};
-  // Its agent knows the defaults of model/replication_defaults.hpp. libspilo only, from 0.5.0 on.
-  bool sets_defaults = false;
+  ProtocolLevel level = ProtocolLevel::none;  // of its agent; libspilo only
+  bool knows(Feature feature) const noexcept { return level >= first_level_with(feature); }
   std::chrono::seconds replay_delay{};  // as NodeView::replay_delay; libspilo only
   // The minor version that a restart would start, such as "17.5". Empty: it runs. libspilo only.
   std::string pending_version = {};

@@ -4,6 +4,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <climits>
+#include <utility>
 
 #include "codec_fields.hpp"
 #include "core/comma_list.hpp"
@@ -86,6 +88,20 @@ json::Value unwrapped(const json::Value* value) {
   return *value;
 }
 
+// Release 0.5.0 neither writes nor reads `level`. It has two flags instead.
+ProtocolLevel level_in(const json::Value& member) {
+  const std::int64_t least = member.get_bool("sets_defaults") ? 1 : 0;
+  return ProtocolLevel{static_cast<int>(
+      std::clamp<std::int64_t>(member.get_int("level").value_or(0), least, INT_MAX))};
+}
+
+void add_level(json::Value& member, ProtocolLevel level) {
+  if (level >= ProtocolLevel::release_0_5)
+    member.set("can_upgrade", true).set("sets_defaults", true);
+  if (level > ProtocolLevel::release_0_5)
+    member.set("level", std::int64_t{std::to_underlying(level)});
+}
+
 }  // namespace
 
 std::string dump_version(dcs::Version version) {
@@ -130,8 +146,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.read_failed = data.get_bool("read_failed");
   out.branched_early = data.get_bool("branched_early");
   out.can_fence = data.get_bool("can_fence");
-  out.can_upgrade = data.get_bool("can_upgrade");
-  out.sets_defaults = data.get_bool("sets_defaults");
+  out.level = level_in(data);
   out.data_unusable = data.get_bool("data_unusable");
   out.zone = data.get_string("site");
   out.replay_delay = std::chrono::seconds(data.get_int("replay_delay").value_or(0));
@@ -182,8 +197,7 @@ std::string dump_member(const Member& member) {
   if (member.read_failed) out.set("read_failed", true);
   if (member.branched_early) out.set("branched_early", true);
   if (member.can_fence) out.set("can_fence", true);
-  if (member.can_upgrade) out.set("can_upgrade", true);
-  if (member.sets_defaults) out.set("sets_defaults", true);
+  add_level(out, member.level);
   if (member.data_unusable) out.set("data_unusable", true);
   if (!member.zone.empty()) out.set("site", member.zone);
   if (member.replay_delay.count() > 0)

@@ -1,7 +1,7 @@
 // The one source of the defaults that protect commits.
 //
-// Patroni and libspilo 0.4 read a missing `synchronous_mode` as off, and all nodes must follow the
-// same rule. So a missing key keeps that meaning, and the leader writes the keys into the cluster's
+// Patroni reads a missing `synchronous_mode` as off, and all nodes must follow the same rule. So a
+// missing key keeps that meaning, and the leader writes the keys into the cluster's
 // configuration: see ha/sync/defaults.cpp. No function here changes a value that the user has set.
 #pragma once
 

@@ -242,7 +242,7 @@ std::vector<std::string> obstacles(const ClusterView& view) {
     out.emplace_back("a switchover is requested: wait for it, or cancel it with `spiloctl flush`");
   for (const auto& member : view.members) {
     auto why = member.name == leader->name ? std::string() : obstacle_of_replica(member);
-    if (!member.can_upgrade)
+    if (!member.knows(Feature::major_upgrade))
       why = fmt::format("{} runs Patroni or an earlier libspilo: update its agent first",
                         member.name.str());
     if (!why.empty()) out.push_back(std::move(why));
@@ -260,10 +260,6 @@ std::string obstacle_of_keeping(const NodeName& member, const ClusterView& view)
   if (kept == nullptr) return refusal("no running member has this name. See `spiloctl list`");
   if (kept == leader) return refusal("it is the leader. Name a replica");
   if (kept->tags.nofailover) return refusal("its tags forbid it to lead. Name another replica");
-  // Release 0.4.0 knows no kept member.
-  for (const auto& one : view.members)
-    if (!one.sets_defaults)
-      return refusal(one.name.str() + " runs an earlier libspilo. Update its agent first");
 
   const auto& config = view.config;
   if (!config || !config->synchronous_mode || !config->synchronous_mode_strict || leader == nullptr)

@@ -20,7 +20,7 @@ std::string shown(std::string_view body) {
 }  // namespace
 
 Proof proof_for(const Member& member) noexcept {
-  return member.sets_defaults ? Proof::signature : Proof::password;  // both came with 0.5.0
+  return member.knows(Feature::signed_requests) ? Proof::signature : Proof::password;
 }
 
 Proof proof_for(const ClusterView& view, const NodeName& node) noexcept {

@@ -113,8 +113,7 @@ void Node::Impl::use_peer_options() {
 // If the cluster's configuration is known, use it instead of the one in this node's file. Then
 // the first session with the store has the cluster's ttl.
 void Node::Impl::know_cluster(ha::Identity& identity) const {
-  identity.can_upgrade = true;
-  identity.sets_defaults = true;
+  identity.level = ProtocolLevel::own;
   identity.new_to_stores = !last_known;
   // A configuration that has appeared since the start may be another site's.
   if (!last_known) return;

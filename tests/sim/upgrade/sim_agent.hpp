@@ -42,7 +42,7 @@ class UpgradingAgent {
     id.scope = site.scope;
     id.conn_url = "postgres://" + name() + ":5432/postgres";
     id.api_url = "http://" + name() + ":8008/patroni";
-    id.can_upgrade = id.sets_defaults = true;
+    id.level = ProtocolLevel::own;
     id.timing = Timing{.ttl = 10s, .loop_wait = 2s, .retry_timeout = 4s};
     id.bootstrap_dcs.set("ttl", 10)
         .set("loop_wait", 2)

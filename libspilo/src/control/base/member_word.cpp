@@ -46,7 +46,8 @@ std::map<NodeName, json::Value> ask_current_agents(Cluster& cluster,
                                                    Duration limit) {
   // Only a member's key tells its kind. Other agents take the path for a health check.
   if (cluster.has_store())
-    std::erase_if(members, [](const Member& member) { return !member.sets_defaults; });
+    std::erase_if(members,
+                  [](const Member& member) { return !member.knows(Feature::own_rest_paths); });
   const auto answers = ask_all(cluster, members, path, limit);
 
   std::map<NodeName, json::Value> out;

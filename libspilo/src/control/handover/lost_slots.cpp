@@ -15,8 +15,7 @@ using namespace std::chrono_literals;
 
 namespace {
 
-// Returns nothing if the member has not told its slots: its server is down, or it runs Patroni or
-// an older libspilo.
+// Returns nothing if the member has not told its slots: its server is down, or it runs Patroni.
 std::optional<std::vector<LogicalSlot>> slots_in(const Result<Answer>& answer) {
   const auto status = status_in(answer);
   const auto* list = status.find_path("spilo.logical_slots");

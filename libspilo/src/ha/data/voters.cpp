@@ -187,7 +187,7 @@ bool awaits_record(const Situation& s) {
 // node creates a second cluster. So no commit is acknowledged yet.
 SyncNames names_of_new_cluster(const Situation& s) {
   auto document = s.id.bootstrap_dcs;
-  if (s.id.sets_defaults && s.outside == nullptr && document.is_object())
+  if (s.id.knows(Feature::replication_defaults) && s.outside == nullptr && document.is_object())
     add_replication_defaults(document);
   const auto config = s.cluster->config ? s.cluster->config : parse_dynamic_config(document);
   return {.count = config && config->synchronous_mode ? 1 : 0};

@@ -7,14 +7,18 @@
 namespace spilo::ha::sync {
 namespace {
 
-// An absent member may run Patroni or an older libspilo. Its slot shows it for member_slots_ttl.
+bool knows_defaults(const Member& member) {
+  return member.knows(Feature::replication_defaults);
+}
+
+// An absent member may run Patroni. Its slot shows it for member_slots_ttl.
 bool has_absent_member(const Situation& s) {
   auto slots = s.cluster->status.retain_slots;
   for (const auto& name : s.mem.remembered.members) slots.push_back(codec::slot_name(name));
   std::erase(slots, codec::slot_name(s.id.node));
   for (const auto* group : {&s.cluster->members, &s.cluster->left})
     for (const auto& member : *group)
-      if (member.sets_defaults) std::erase(slots, codec::slot_name(member.name));
+      if (knows_defaults(member)) std::erase(slots, codec::slot_name(member.name));
   return !slots.empty();
 }
 
@@ -35,7 +39,8 @@ bool has_own_names(const Situation& s) {
 }  // namespace
 
 void add_defaults(const Situation& s, json::Value& document) {
-  if (!s.id.sets_defaults || s.outside != nullptr || s.standby != nullptr) return;
+  if (!s.id.knows(Feature::replication_defaults) || s.outside != nullptr || s.standby != nullptr)
+    return;
   if (!s.cluster->config) {
     // A restored backup brings the names of its source's standbys, which the user has not chosen.
     if (s.mem.bootstrapped_here && (s.id.custom_bootstrap || !has_own_names(s)))
@@ -44,7 +49,7 @@ void add_defaults(const Situation& s, json::Value& document) {
   }
   if (!s.config.strict_by_default) document.erase("strict_by_default");
   if (s.paused || !s.node->accepts_writes() || !s.node->problem.empty()) return;
-  if (!std::ranges::all_of(s.cluster->members, &Member::sets_defaults)) return;
+  if (!std::ranges::all_of(s.cluster->members, knows_defaults)) return;
 
   // `sync` still names this leader if a new document has just dropped the mode.
   const bool leads_sync = s.cluster->sync.leader == s.id.node;

@@ -248,7 +248,8 @@ ha::Identity Simulation::identity(std::size_t host) const {
   if (host < options_.failover_priority.size())
     id.tags.failover_priority = options_.failover_priority[host];
   if (host < options_.zones.size()) id.zone = options_.zones[host];
-  id.sets_defaults = host < options_.sets_defaults.size() && options_.sets_defaults[host];
+  if (host < options_.sets_defaults.size() && options_.sets_defaults[host])
+    id.level = ProtocolLevel::own;
   if (hosts_[host]->tags) id.tags = *hosts_[host]->tags;
   // If the node has kept a copy of the cluster's configuration, use this copy and not the first
   // configuration. A real node does the same when it starts again.
