@@ -26,7 +26,7 @@
 #include "storage/shmem.h"
 #include "utils/guc.h"
 
-// The agent creates this file, too: see src/pg/server/crash_recovery.cpp.
+// The agent creates this file, too: see src/pg/tasks/crash_recovery.cpp.
 #define NOTE "spilo.unconfirmed"
 
 // Writers are rare, and hold AddinShmemInitLock.

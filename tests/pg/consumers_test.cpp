@@ -1,7 +1,7 @@
 // What the agent does to slots and WAL on a real server, for the consumers of logical slots.
+#include "pg/archive/unneeded_wal.hpp"
 #include "pg/parts.hpp"
 #include "pg/slots/slot_files.hpp"
-#include "pg/wal/unneeded_wal.hpp"
 
 namespace spilo::test {
 

@@ -335,7 +335,8 @@ TEST_CASE("a site keeps its data if the external server may lack WAL from before
   REQUIRE_OK(run(bench.io, site.programs.look()));
   const auto own = run(bench.io, site.own_log.position(site.clock.now() + 5s));
   REQUIRE_OK(own);
-  pg::GiveWayFacts facts = *own;
+  pg::GiveWayFacts facts;
+  static_cast<pg::WalExtent&>(facts) = *own;
   REQUIRE_FALSE(facts.history.empty());
   facts.outside_timeline = facts.history.back().timeline;
   facts.outside_flush = facts.history.back().end;

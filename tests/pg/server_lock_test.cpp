@@ -1,5 +1,5 @@
 // Two servers must never use one data directory, even if they can't see each other's processes.
-#include "pg/datadir/server_lock.hpp"
+#include "pg/server/server_lock.hpp"
 
 #include <fcntl.h>
 

@@ -1,6 +1,6 @@
 // Tests that commits wait for synchronous standbys. Once the agent has reported that the names of
 // the standbys are set, no commit may succeed before these standbys have confirmed it.
-#include "pg/server/sync_commits.hpp"
+#include "pg/settings/sync_commits.hpp"
 
 #include <sys/stat.h>
 #include <unistd.h>

@@ -4,7 +4,7 @@
 
 #include "pg/datadir/control_file.hpp"
 #include "pg/parts.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 #include "pg/wal/timeline_marks.hpp"
 
 using namespace spilo;

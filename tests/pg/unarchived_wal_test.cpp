@@ -1,7 +1,7 @@
 // Tests the WAL that a lost primary had not archived. The agent must archive it before it rewinds
 // or replaces the primary's data directory. `postgres -C` reads the settings, so no server has to
 // run.
-#include "pg/wal/unarchived_wal.hpp"
+#include "pg/archive/unarchived_wal.hpp"
 
 #include <fmt/format.h>
 #include <sys/stat.h>

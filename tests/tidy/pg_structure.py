@@ -8,6 +8,18 @@ from pathlib import Path
 
 METHOD_LIMIT = 115  # PgController::Impl has fewer methods than this
 
+# The folders from the bottom to the top. A file includes only its own folder and the earlier ones.
+ORDER = (
+    "base datadir server wal settings upstream routers diagnose slots archive copy create site "
+    "observe rejoin upgrade tasks"
+).split()
+FOLDER_OF = {
+    "part.hpp": "server",
+    "impl.hpp": "tasks",
+    "controller.hpp": "tasks",
+    "controller.cpp": "tasks",
+}
+
 COMMENT_OR_STRING = re.compile(r'"(?:\\.|[^"\\\n])*"|//[^\n]*')
 INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
 
@@ -49,19 +61,32 @@ def included_files(file: Path, top: Path) -> Iterator[Path]:
             yield found.relative_to(top)
 
 
+def folder_of(file: Path) -> str:
+    return FOLDER_OF.get(file.parts[0], file.parts[0])
+
+
 def wrong_includes(top: Path) -> Iterator[str]:
     for path in sorted(top.rglob("*.?pp")):
         file = path.relative_to(top)
+        if folder_of(file) not in ORDER:
+            yield f"{file}: give its folder a place in {__file__} and in libspilo/README.md"
+            continue
+        above = ORDER[ORDER.index(folder_of(file)) + 1 :]
         for included in included_files(path, top):
-            if file.parts[0] == "base" and included.parts[0] != "base":
-                yield f"{file}: base/ may not include {included}: move what it needs into base/"
-            elif included == Path("impl.hpp") and "PgController::Impl::" not in path.read_text():
-                yield f"{file}: only a file with methods of PgController::Impl may include impl.hpp"
+            if folder_of(included) in above:
+                yield f"{file}: may not include {included}, whose folder is above its own"
+
+
+def wrong_drawing(top: Path) -> Iterator[str]:
+    section = (top.parents[1] / "README.md").read_text().partition("### Inside `pg`")[2]
+    drawn = re.findall(r"^  (\w+)/ ", section.partition("\n#")[0], re.MULTILINE)
+    if drawn != ORDER[::-1]:
+        yield f"libspilo/README.md must draw these folders: {' '.join(ORDER[::-1])}"
 
 
 def main() -> int:
     top = Path(sys.argv[1]).resolve() / "libspilo/src/pg"
-    problems = [*large_impl(top), *wrong_includes(top)]
+    problems = [*large_impl(top), *wrong_includes(top), *wrong_drawing(top)]
     for problem in problems:
         print(f"src/pg: {problem}")
     return 1 if problems else 0

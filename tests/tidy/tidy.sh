@@ -65,8 +65,8 @@ allowed=(
   model/{session_timeouts,shared_parameters,shell_word,spelling,upgrade,verification,written_values,zone_name,zones}
   net/http node/systemd
   os/{distribution,file_descriptor,host_programs,keeper,pidfd,read_file,replace_file,spawn}
-  pg/base/{command,connection,files,scram} pg/datadir/{cluster_memory,control_file,data_directory,linked_places,places}
-  pg/server/{local_session,postmaster} pg/settings/{configuration,settings} pg/upgrade/versions
+  pg/base/{command,connection,files,scram,versions} pg/datadir/{cluster_memory,control_file,data_directory,linked_places,places}
+  pg/server/{local_session,postmaster} pg/settings/{configuration,settings}
   runtime/status_board
 )
 mapfile -t programs < <(find cli examples -name '*.?pp')

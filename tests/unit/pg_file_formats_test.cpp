@@ -4,7 +4,7 @@
 #include <cstring>
 
 #include "pg/datadir/control_file.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 
 using namespace spilo;
 using namespace spilo::pg;

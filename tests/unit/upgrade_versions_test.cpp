@@ -2,7 +2,7 @@
 #include <cstdlib>
 
 #include "config_texts.hpp"
-#include "pg/upgrade/versions.hpp"
+#include "pg/base/versions.hpp"
 
 namespace spilo::test {
 namespace {

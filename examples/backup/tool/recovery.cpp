@@ -25,12 +25,12 @@
 #include "model/session_timeouts.hpp"
 #include "os/file_descriptor.hpp"
 #include "pg/base/files.hpp"
+#include "pg/base/versions.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "pg/datadir/linked_places.hpp"
 #include "pg/datadir/places.hpp"
 #include "pg/server/postmaster.hpp"
 #include "pg/settings/settings.hpp"
-#include "pg/upgrade/versions.hpp"
 
 namespace backup {
 namespace {

@@ -11,7 +11,7 @@
 
 #include "guard/end_server.hpp"
 #include "os/forks.hpp"
-#include "pg/datadir/server_lock.hpp"
+#include "pg/server/server_lock.hpp"
 
 namespace spilo::node {
 

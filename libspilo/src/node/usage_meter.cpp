@@ -5,8 +5,8 @@
 #include <filesystem>
 
 #include "pg/base/disk_work.hpp"
-#include "pg/survey/activity.hpp"
-#include "pg/survey/server_facts.hpp"
+#include "pg/diagnose/activity.hpp"
+#include "pg/diagnose/server_facts.hpp"
 #include "runtime/with_deadline.hpp"
 
 namespace spilo::node {

@@ -1,6 +1,6 @@
 // How a node changes its major version of PostgreSQL: the programs of its cluster, and the time
 // without a supervisor.
-#include "pg/upgrade/versions.hpp"
+#include "pg/base/versions.hpp"
 #include "config/node_options.hpp"
 #include "impl.hpp"
 #include "pg/base/warn_of.hpp"

@@ -5,11 +5,11 @@
 #include <boost/asio/this_coro.hpp>
 #include <utility>
 
+#include "base/versions.hpp"
 #include "datadir/cluster_memory.hpp"
+#include "diagnose/own_roles.hpp"
 #include "impl.hpp"
 #include "model/codec.hpp"
-#include "survey/own_roles.hpp"
-#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

@@ -16,13 +16,6 @@
 
 namespace spilo::pg {
 
-// What the local server knows about the roles in `postgresql.authentication`.
-struct OwnRoles {
-  std::string state;  // changes with a role's password or rights, and with each reload; secret
-  std::int64_t routers = 0;    // that are connected
-  std::string other_password;  // a router's role whose password is not that of this node's file
-};
-
 // Use it from one strand only, on the executor that it was made with. The clock must outlive the
 // last handler of that executor. Destroy the controller only when none of its operations runs. The
 // PostgreSQL server then keeps running, and the next controller for the same data directory takes

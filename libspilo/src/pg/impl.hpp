@@ -12,6 +12,9 @@
 #include <string>
 #include <vector>
 
+#include "archive/archive.hpp"
+#include "archive/unarchived_wal.hpp"
+#include "archive/unneeded_wal.hpp"
 #include "base/answer_due.hpp"
 #include "base/background.hpp"
 #include "base/callbacks.hpp"
@@ -30,6 +33,8 @@
 #include "datadir/saved_pause.hpp"
 #include "datadir/tablespaces.hpp"
 #include "datadir/writers.hpp"
+#include "diagnose/fitness.hpp"
+#include "diagnose/library_check.hpp"
 #include "observe/directory_observer.hpp"
 #include "observe/observer.hpp"
 #include "observe/replay_watch.hpp"
@@ -43,37 +48,32 @@
 #include "rejoin/rejoin_task.hpp"
 #include "routers/hold.hpp"
 #include "routers/router_access.hpp"
+#include "routers/running_work.hpp"
 #include "server/blocked_replay.hpp"
 #include "server/checkpoints.hpp"
-#include "server/library_check.hpp"
 #include "server/local_session.hpp"
 #include "server/login_check.hpp"
 #include "server/postmaster.hpp"
-#include "server/running_work.hpp"
 #include "server/server_log.hpp"
 #include "server/server_module.hpp"
 #include "server/silent_readers.hpp"
-#include "server/sync_commits.hpp"
 #include "settings/configuration.hpp"
 #include "settings/pending_restart.hpp"
 #include "settings/settings.hpp"
+#include "settings/sync_commits.hpp"
 #include "site/giving_way.hpp"
 #include "slots/new_slots.hpp"
 #include "slots/slot_files.hpp"
 #include "slots/slot_loader.hpp"
 #include "slots/slots.hpp"
-#include "survey/fitness.hpp"
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
-#include "wal/archive.hpp"
 #include "wal/archive_misses.hpp"
 #include "wal/own_log.hpp"
 #include "wal/recent_padding.hpp"
 #include "wal/restore_calls.hpp"
 #include "wal/timeline_marks.hpp"
 #include "wal/timelines.hpp"
-#include "wal/unarchived_wal.hpp"
-#include "wal/unneeded_wal.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -109,12 +109,12 @@ struct PgController::Impl final : Rejoin::Tasks {
   void say(std::string text) { progress = std::move(text); }
   TimePoint answer_due(Duration least = {}) const { return pg::answer_due(clock, options, least); }
 
-  // ---- observe/observe.cpp ----
+  // ---- tasks/observe.cpp ----
   Async<NodeView> observe(TimePoint deadline);
   Async<NodeView> observe_now(TimePoint deadline) override;
   bool look_at_data(NodeView& view, const Result<void>& ready);
 
-  // ---- observe/upkeep.cpp ----
+  // ---- tasks/upkeep.cpp ----
   Async<void> finish_interrupted_work(TimePoint deadline);
   void repeat_end_of_pause();
   void remove_replaced_data(const NodeView& view, bool stream_accepted);
@@ -122,7 +122,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   void look_after_running_server(const NodeView& view, pid_t server);
   boost::asio::awaitable<void> look_after_standby_without_stream(TimePoint deadline);
 
-  // ---- server/instance.cpp ----
+  // ---- tasks/instance.cpp ----
   // `more`: additional arguments for this start only.
   // `only_replay`: the start is also complete if the standby has replayed its WAL and waits for a primary.
   Async<void> start_server(bool as_primary,
@@ -159,11 +159,11 @@ struct PgController::Impl final : Rejoin::Tasks {
   Async<void> stop_in_order(ha::Task task);
   Async<void> restart(ha::Task task) override;
 
-  // ---- site/demotion.cpp ----
+  // ---- tasks/demotion.cpp ----
   Async<void> stop(ha::Task task);
   Async<void> archive_shutdown_checkpoint();
 
-  // ---- site/rest_of_site.cpp ----
+  // ---- tasks/rest_of_site.cpp ----
   Async<bool> receive_rest(ha::Task task);
   Async<void> restore_rest();
   boost::asio::awaitable<bool> archive_may_have_more();
@@ -196,7 +196,7 @@ struct PgController::Impl final : Rejoin::Tasks {
                             pid_t startup,
                             TimePoint deadline);
 
-  // ---- upstream/upstream.cpp ----
+  // ---- tasks/upstream.cpp ----
   Async<Following> following(ha::Upstream upstream, bool answers = true) override;
   boost::asio::awaitable<void> ensure_slot(ha::Upstream upstream, std::string slot);
   Async<void> follow(ha::Task task) override;
@@ -207,7 +207,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   bool follows(
       const ha::Upstream& upstream) const override;  // by the last answer of a running standby
 
-  // ---- upstream/fence.cpp ----
+  // ---- tasks/fence.cpp ----
   Async<void> fence(ha::Task task);
   Async<void> end_receiver(pid_t server, Following marked, std::uint64_t grant);
   Async<void> announce_files(pid_t server);
@@ -228,13 +228,13 @@ struct PgController::Impl final : Rejoin::Tasks {
   // The same, and returns the reason as an error.
   Async<void> start_with_own_history(ha::Task task, RejoinDecision decision) override;
 
-  // ---- server/crash_recovery.cpp ----
+  // ---- tasks/crash_recovery.cpp ----
   Async<void> recover_single_user(bool archive_mode = true) override;
   Command single_user_server(bool archive_mode);
   Async<void> run_recovery(Command server);
   Async<void> recover_standby() override;
 
-  // ---- copy/clone.cpp ----
+  // ---- tasks/clone.cpp ----
   Async<void> clone(ha::Task task) override;
   Async<std::vector<DirectoryMethod>> choose_copy_methods(ha::Task task);
   Async<void> install_copy();
@@ -243,7 +243,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   NodeView before_copy;           // describes the old data while Copier keeps them aside
   bool copy_filled_disk = false;  // the last copy has failed because the disk was full
 
-  // ---- create/bootstrap.cpp ----
+  // ---- tasks/bootstrap.cpp ----
   Async<void> bootstrap(ha::Task task);
   Async<void> bootstrap_steps(ha::Task task, DirectoryMethod method);
   Async<void> prepare_after_initdb(Duration timeout);
@@ -251,7 +251,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   void recover_interrupted_bootstrap();
   Result<void> check_port();
 
-  // ---- create/restored_cluster.cpp ----
+  // ---- tasks/restored_cluster.cpp ----
   Async<void> make_restored(DirectoryMethod method);
   WallTime restore_began{};  // of the last call of make_restored()
   void set_aside_unfinished();

@@ -5,7 +5,7 @@
 
 #include "machine_facts.hpp"
 #include "model/doctor.hpp"
-#include "pg/survey/server_facts.hpp"
+#include "pg/diagnose/server_facts.hpp"
 #include "rest/access.hpp"
 #include "runtime/status_board.hpp"
 #include "store_facts.hpp"

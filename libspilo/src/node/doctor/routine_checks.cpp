@@ -5,8 +5,8 @@
 #include "doctor/examination.hpp"
 #include "member_logins.hpp"
 #include "model/settings_by_path.hpp"
-#include "pg/survey/server_facts.hpp"
-#include "pg/survey/unlogged_tables.hpp"
+#include "pg/diagnose/server_facts.hpp"
+#include "pg/diagnose/unlogged_tables.hpp"
 #include "rest/body.hpp"
 
 namespace spilo::doctor {

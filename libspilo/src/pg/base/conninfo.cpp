@@ -8,6 +8,8 @@
 #include <set>
 #include <sstream>
 
+#include "core/comma_list.hpp"
+
 namespace spilo::pg {
 
 namespace {
@@ -186,6 +188,17 @@ void add_account(ConnectParams& params, const Credentials& account) {
   if (PQlibVersion() >= 170000) add("sslnegotiation", account.sslnegotiation);
   add("gssencmode", account.gssencmode);
   add("channel_binding", account.channel_binding);
+}
+
+std::string local_address(std::string_view listen_addresses) {
+  std::string first;
+  for (const auto& address : split_list(listen_addresses)) {
+    if (address == "*" || address == "localhost" || address == "0.0.0.0" || address == "127.0.0.1")
+      return "localhost";
+    if (first.empty()) first = address;
+  }
+  if (first == "::") return "::1";
+  return first.empty() ? "localhost" : first;
 }
 
 }  // namespace spilo::pg

@@ -42,6 +42,9 @@ std::string external_name(std::string_view pattern, const PgOptions& options);
 std::string with_application_name(const std::string& conninfo, const std::string& name);
 void add_account(ConnectParams& params, const Credentials& account);
 
+// The address at which the agent can reach its own server over TCP.
+std::string local_address(std::string_view listen_addresses);
+
 // A machine that is gone never answers, and by default a program waits for hours. With these
 // options it gives up after about a minute, as the server does with its clients
 // (wal_sender_timeout).

@@ -111,4 +111,11 @@ struct PgOptions {
   bool operator==(const PgOptions&) const = default;
 };
 
+// What the local server knows about the roles in `postgresql.authentication`.
+struct OwnRoles {
+  std::string state;  // changes with a role's password or rights, and with each reload; secret
+  std::int64_t routers = 0;    // that are connected
+  std::string other_password;  // a router's role whose password is not that of this node's file
+};
+
 }  // namespace spilo::pg

@@ -16,8 +16,9 @@
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
-#include "copy/method_files.hpp"
 #include "datadir/cluster_memory.hpp"
+#include "datadir/control_file.hpp"
+#include "datadir/method_files.hpp"
 #include "datadir/writers.hpp"
 #include "os/host_programs.hpp"
 

@@ -11,7 +11,7 @@
 #include <filesystem>
 #include <sstream>
 
-#include "copy/method_files.hpp"
+#include "datadir/method_files.hpp"
 #include "datadir/writers.hpp"
 #include "guard/end_server.hpp"
 

@@ -4,6 +4,7 @@
 #include <optional>
 #include <string>
 
+#include "archive/archive_health.hpp"
 #include "model/node_view.hpp"
 #include "observe/directory_observer.hpp"
 #include "observe/replay_watch.hpp"
@@ -11,11 +12,10 @@
 #include "routers/router_access.hpp"
 #include "server/blocked_replay.hpp"
 #include "server/silent_readers.hpp"
-#include "server/sync_commits.hpp"
 #include "settings/configuration.hpp"
 #include "settings/pending_restart.hpp"
+#include "settings/sync_commits.hpp"
 #include "slots/lost_slots.hpp"
-#include "wal/archive_health.hpp"
 #include "wal/own_log.hpp"
 #include "wal/restore_calls.hpp"
 #include "wal/timelines.hpp"

@@ -6,7 +6,7 @@
 
 #include "model/node_view.hpp"
 #include "observe/standstill.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 
 namespace spilo::pg {
 

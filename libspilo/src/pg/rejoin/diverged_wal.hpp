@@ -5,7 +5,7 @@
 #include <string>
 
 #include "datadir/places.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/ports/clock.hpp"
 

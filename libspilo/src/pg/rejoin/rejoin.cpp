@@ -3,29 +3,9 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <limits>
 
 namespace spilo::pg {
 namespace {
-
-constexpr Lsn no_end{std::numeric_limits<std::uint64_t>::max()};
-
-struct Span {  // one timeline of a history: where it began and ended
-  TimelineId timeline{};
-  Lsn begin{};
-  Lsn end{};
-};
-
-std::vector<Span> spans(TimelineId current, const std::vector<TimelineEnd>& history) {
-  std::vector<Span> out;
-  Lsn begin{};
-  for (const auto& entry : history) {
-    out.push_back(Span{entry.timeline, begin, entry.end});
-    begin = entry.end;
-  }
-  out.push_back(Span{current, begin, no_end});
-  return out;
-}
 
 RejoinDecision repair(const RejoinFacts& facts, std::string why) {
   // pg_rewind finds the changed pages in our WAL. The files of a backup that is not consistent yet can
@@ -154,29 +134,19 @@ std::string_view to_text(RejoinStep step) noexcept {
   return "?";
 }
 
-std::optional<Divergence> find_divergence(TimelineId local,
-                                          const std::vector<TimelineEnd>& local_history,
-                                          TimelineId upstream,
-                                          const std::vector<TimelineEnd>& upstream_history) {
-  const auto ours = spans(local, local_history);
-  const auto theirs = spans(upstream, upstream_history);
-  // One of the two histories can be incomplete. For example, a server that was restored without the
-  // older history files knows only its latest timelines, or only the current one. So the comparison
-  // begins at the first timeline that is in both histories.
-  const auto first = [](const std::vector<Span>& longer, const std::vector<Span>& shorter) {
-    const auto found = std::ranges::find(longer, shorter.front().timeline, &Span::timeline);
-    return static_cast<std::size_t>(found - longer.begin());
-  };
-  std::size_t i = first(ours, theirs);
-  std::size_t j = i == ours.size() ? first(theirs, ours) : 0;
-  if (i == ours.size()) i = 0;
-  std::optional<Divergence> found;
-  for (; i < ours.size() && j < theirs.size(); ++i, ++j) {
-    const bool same_begin = !found || ours[i].begin == theirs[j].begin;
-    if (ours[i].timeline != theirs[j].timeline || !same_begin) break;
-    found = Divergence{ours[i].timeline, std::min(ours[i].end, theirs[j].end)};
-  }
-  return found;
+GiveWayFacts give_way_facts(const RejoinFacts& facts) {
+  const auto& local = facts.local;
+  GiveWayFacts out;
+  out.timeline = local.reached_timeline();
+  out.history = facts.local_history;
+  out.in_recovery = local.was_in_recovery();
+  out.end = local.shut_down() ? checkpoint_record_end(local)
+                              : std::max(local.min_recovery_point, local.checkpoint);
+  out.outside_timeline = facts.upstream_timeline;
+  out.outside_history = facts.upstream_history;
+  out.outside_flush = facts.upstream_flush;
+  out.outside_in_recovery = facts.upstream_in_recovery;
+  return out;
 }
 
 bool needs_proof(const RejoinFacts& facts) {

@@ -11,23 +11,11 @@
 
 #include "model/cluster_view.hpp"
 #include "pg/datadir/control_file.hpp"
+#include "pg/site/give_way.hpp"
+#include "pg/wal/history_file.hpp"
 #include "spilo/core/ids.hpp"
 
 namespace spilo::pg {
-
-// One line of a timeline history file: the timeline ended at `end`, where the next one began.
-struct TimelineEnd {
-  TimelineId timeline{};
-  Lsn end{};
-  bool operator==(const TimelineEnd&) const = default;
-};
-
-// Reads a .history file. Returns nothing if a line can't be read, because an incomplete history
-// would look like a different one.
-std::vector<TimelineEnd> parse_timeline_history(std::string_view text);
-// Reads a .history file into the form of the key `history`. The lines have reasons, but no times
-// and no names of leaders.
-std::vector<HistoryLine> parse_history_lines(std::string_view text);
 
 struct RejoinFacts {
   ControlData local;
@@ -108,17 +96,6 @@ enum class RejoinStep {
 };
 std::string_view to_text(RejoinStep step) noexcept;
 
-// The point at which two histories branched off from each other: the last common timeline, and the
-// last common position on it. If both servers are still on that timeline, `at` is the highest
-// possible Lsn.
-// find_divergence() returns nothing if the histories have no timeline in common. If the beginning
-// of one history is missing, the comparison starts with the first timeline that is in both
-// histories. That is enough, because a cluster uses each timeline number only once.
-struct Divergence {
-  TimelineId timeline{};
-  Lsn at{};
-};
-
 struct RejoinDecision {
   RejoinStep step = RejoinStep::refuse;
   std::string why;  // one sentence with the values that the decision is based on
@@ -129,11 +106,6 @@ struct RejoinDecision {
   std::optional<Divergence> parted = std::nullopt;
   bool diverged = false;  // the WAL after `parted` has changes that the upstream lacks
 };
-
-std::optional<Divergence> find_divergence(TimelineId local,
-                                          const std::vector<TimelineEnd>& local_history,
-                                          TimelineId upstream,
-                                          const std::vector<TimelineEnd>& upstream_history);
 
 // True if the directory belonged to a primary, and the upstream's log continues on the same
 // timeline. Either the directory is an older copy, which can follow the upstream, or it is a
@@ -148,5 +120,8 @@ bool needs_proof(const RejoinFacts& facts);
 std::optional<Divergence> common_log(const RejoinFacts& facts);
 
 RejoinDecision decide_rejoin(const RejoinFacts& facts);
+
+// The same facts, for an upstream that is an external server.
+GiveWayFacts give_way_facts(const RejoinFacts& facts);
 
 }  // namespace spilo::pg

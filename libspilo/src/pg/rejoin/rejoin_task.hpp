@@ -5,16 +5,17 @@
 #include <optional>
 #include <vector>
 
+#include "archive/archive.hpp"
 #include "copy/copier.hpp"
 #include "copy/tls_files.hpp"
 #include "observe/observer.hpp"
 #include "pg/part.hpp"
+#include "pg/rejoin/rejoin.hpp"
 #include "rejoin/rewinder.hpp"
 #include "rejoin/standby_report.hpp"
 #include "server/server_log.hpp"
 #include "site/giving_way.hpp"
 #include "slots/slot_files.hpp"
-#include "wal/archive.hpp"
 
 namespace spilo::pg {
 

@@ -7,8 +7,8 @@
 
 #include "base/passwords.hpp"
 #include "base/scram.hpp"
+#include "base/versions.hpp"
 #include "routers/router_database.hpp"
-#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

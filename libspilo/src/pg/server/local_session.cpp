@@ -7,9 +7,8 @@
 
 #include "base/conninfo.hpp"
 #include "base/probe.hpp"
+#include "base/versions.hpp"
 #include "model/session_timeouts.hpp"
-#include "settings/settings.hpp"
-#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

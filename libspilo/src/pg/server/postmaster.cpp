@@ -24,10 +24,10 @@
 #include "core/comma_list.hpp"
 #include "core/lines.hpp"
 #include "core/numbers.hpp"
-#include "datadir/server_lock.hpp"
 #include "guard/end_server.hpp"
 #include "os/pidfd.hpp"
 #include "pg/datadir/control_file.hpp"
+#include "server/server_lock.hpp"
 
 namespace spilo::pg {
 

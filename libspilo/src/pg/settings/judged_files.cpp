@@ -16,12 +16,12 @@
 #include "base/answer_due.hpp"
 #include "base/files.hpp"
 #include "base/foreign_bytes.hpp"
+#include "base/library_search.hpp"
 #include "base/warn_of.hpp"
 #include "core/comma_list.hpp"
 #include "model/postgresql_keys.hpp"
 #include "model/recovery_parameters.hpp"
 #include "settings/configuration.hpp"
-#include "survey/library_search.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

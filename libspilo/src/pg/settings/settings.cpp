@@ -566,17 +566,6 @@ std::string passfile_text(const PgOptions& options) {
   return out;
 }
 
-std::string local_address(std::string_view listen_addresses) {
-  std::string first;
-  for (const auto& address : split_list(listen_addresses)) {
-    if (address == "*" || address == "localhost" || address == "0.0.0.0" || address == "127.0.0.1")
-      return "localhost";
-    if (first.empty()) first = address;
-  }
-  if (first == "::") return "::1";
-  return first.empty() ? "localhost" : first;
-}
-
 Duration longest_checkpoint(std::string_view timeout, bool spread) {
   // The default value of PostgreSQL's checkpoint_timeout, and the highest allowed one.
   constexpr Duration usual = std::chrono::minutes(5);

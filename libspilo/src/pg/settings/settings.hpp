@@ -64,7 +64,7 @@ struct Following {
   std::string slot;      // primary_slot_name; empty: none
   // A fence has removed the upstream. The standby uses the archive as it did with that upstream.
   bool had_upstream = false;
-  std::string mark;  // application_name, for one write only: see upstream/fence.cpp
+  std::string mark;  // application_name, for one write only: see tasks/fence.cpp
   bool operator==(const Following&) const = default;
 };
 
@@ -128,9 +128,6 @@ bool describes_target(std::string_view name);
 
 // A line of postgresql.conf.
 std::string conf_line(std::string_view name, std::string_view value);
-
-// The address at which the agent can reach its own server over TCP.
-std::string local_address(std::string_view listen_addresses);
 
 // The longest time that a requested checkpoint can take on another server. `timeout`: the
 // checkpoint_timeout of that server; empty: unknown. `spread`: the server spreads its writes over

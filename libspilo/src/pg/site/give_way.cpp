@@ -4,10 +4,6 @@
 
 namespace spilo::pg {
 
-std::string to_text(const Divergence& place) {
-  return fmt::format("{}@{}", to_int(place.timeline), to_text(place.at));
-}
-
 GiveWayDecision decide_give_way(const GiveWayFacts& facts, const std::string& name) {
   GiveWayDecision out;
   const auto answer = [&out](GiveWay way, std::string why) {

@@ -7,14 +7,12 @@
 #include <string>
 #include <vector>
 
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 
 namespace spilo::pg {
 
-struct GiveWayFacts {
-  TimelineId timeline{};  // of the cluster's own primary
-  std::vector<TimelineEnd> history;
-  Lsn end{};  // end of that primary's log
+// The base describes the WAL of the cluster's own primary.
+struct GiveWayFacts : WalExtent {
   TimelineId outside_timeline{};
   std::vector<TimelineEnd> outside_history;
   Lsn outside_flush{};
@@ -44,9 +42,5 @@ struct GiveWayDecision {
 
 // `name`: the name of the external server, for the text in `why`.
 GiveWayDecision decide_give_way(const GiveWayFacts& facts, const std::string& name);
-
-// Returns a position on a timeline as text, such as "2@0/5000148". StandbyCluster::discard has the
-// same form.
-std::string to_text(const Divergence& place);
 
 }  // namespace spilo::pg

@@ -14,30 +14,17 @@ using namespace std::chrono_literals;
 
 namespace {
 
-GiveWayFacts add_outside(GiveWayFacts own, const UpstreamState& outside) {
-  own.outside_timeline = outside.timeline;
-  own.outside_history = outside.history;
-  own.outside_flush = outside.flush;
-  own.outside_in_recovery = outside.in_recovery;
-  return own;
+GiveWayFacts add_outside(WalExtent own, const UpstreamState& outside) {
+  GiveWayFacts out;
+  static_cast<WalExtent&>(out) = std::move(own);
+  out.outside_timeline = outside.timeline;
+  out.outside_history = outside.history;
+  out.outside_flush = outside.flush;
+  out.outside_in_recovery = outside.in_recovery;
+  return out;
 }
 
 }  // namespace
-
-GiveWayFacts give_way_facts(const RejoinFacts& facts) {
-  const auto& local = facts.local;
-  GiveWayFacts out;
-  out.timeline = local.reached_timeline();
-  out.history = facts.local_history;
-  out.in_recovery = local.was_in_recovery();
-  out.end = local.shut_down() ? checkpoint_record_end(local)
-                              : std::max(local.min_recovery_point, local.checkpoint);
-  out.outside_timeline = facts.upstream_timeline;
-  out.outside_history = facts.upstream_history;
-  out.outside_flush = facts.upstream_flush;
-  out.outside_in_recovery = facts.upstream_in_recovery;
-  return out;
-}
 
 Async<std::optional<Divergence>> GivingWay::begun_twice(ha::Upstream upstream, GiveWayFacts facts) {
   std::optional<Divergence> out;

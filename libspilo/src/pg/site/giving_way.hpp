@@ -5,6 +5,7 @@
 
 #include "ha/task.hpp"
 #include "pg/part.hpp"
+#include "site/give_way.hpp"
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/own_log.hpp"
@@ -39,7 +40,5 @@ class GivingWay : Part {
   const OtherServers& others_;
   UpstreamLog& upstream_log_;
 };
-
-GiveWayFacts give_way_facts(const RejoinFacts& facts);
 
 }  // namespace spilo::pg

@@ -17,9 +17,9 @@
 #include "base/answer_due.hpp"
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
+#include "base/versions.hpp"
 #include "os/file_descriptor.hpp"
 #include "pg/datadir/control_file.hpp"
-#include "upgrade/versions.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {

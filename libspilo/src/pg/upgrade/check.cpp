@@ -10,18 +10,18 @@
 #include <set>
 #include <thread>
 
+#include "archive/unarchived_wal.hpp"
 #include "base/background.hpp"
 #include "base/files.hpp"
+#include "base/library_search.hpp"
 #include "base/long_disk_work.hpp"
+#include "base/versions.hpp"
 #include "datadir/linked_places.hpp"
 #include "model/codec.hpp"
 #include "server/postmaster.hpp"
 #include "server/server_module.hpp"
-#include "survey/library_search.hpp"
 #include "upgrade/backup_trial.hpp"
 #include "upgrade/new_server.hpp"
-#include "upgrade/versions.hpp"
-#include "wal/unarchived_wal.hpp"
 
 namespace spilo::pg {
 namespace {

@@ -3,6 +3,7 @@
 
 #include <memory>
 
+#include "archive/unarchived_wal.hpp"
 #include "base/files.hpp"
 #include "base/foreign_bytes.hpp"
 #include "base/long_disk_work.hpp"
@@ -12,7 +13,6 @@
 #include "upgrade/new_server.hpp"
 #include "upgrade/offer.hpp"
 #include "wal/timeline_marks.hpp"
-#include "wal/unarchived_wal.hpp"
 
 namespace spilo::pg {
 namespace {

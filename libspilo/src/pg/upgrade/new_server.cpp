@@ -14,6 +14,7 @@
 #include "base/foreign_bytes.hpp"
 #include "base/long_disk_work.hpp"
 #include "base/programs.hpp"
+#include "base/versions.hpp"
 #include "datadir/places.hpp"
 #include "datadir/writers.hpp"
 #include "os/file_descriptor.hpp"
@@ -22,7 +23,6 @@
 #include "settings/consumer_settings.hpp"
 #include "settings/settings.hpp"
 #include "upgrade/messages.hpp"
-#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

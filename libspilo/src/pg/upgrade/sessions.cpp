@@ -1,10 +1,10 @@
 #include "upgrade/sessions.hpp"
 
 #include "base/conninfo.hpp"
+#include "base/versions.hpp"
 #include "model/session_timeouts.hpp"
 #include "server/local_session.hpp"
 #include "settings/settings.hpp"
-#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

@@ -1,8 +1,8 @@
 // Prepares the kept member's files for a rollback.
 #include "base/files.hpp"
 #include "base/long_disk_work.hpp"
+#include "base/versions.hpp"
 #include "slots/slot_files.hpp"
-#include "upgrade/versions.hpp"
 #include "upgrade/work.hpp"
 
 namespace spilo::pg {

@@ -13,6 +13,7 @@
 #include <filesystem>
 #include <vector>
 
+#include "archive/unarchived_wal.hpp"
 #include "base/files.hpp"
 #include "copy/new_copy.hpp"
 #include "datadir/linked_places.hpp"
@@ -21,7 +22,6 @@
 #include "guard/end_server.hpp"
 #include "os/file_descriptor.hpp"
 #include "os/forks.hpp"
-#include "wal/unarchived_wal.hpp"
 
 namespace spilo::pg {
 namespace {

@@ -8,7 +8,7 @@
 #include "pg/base/command.hpp"
 #include "pg/base/connection.hpp"
 #include "pg/part.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 
 namespace spilo::pg {
 

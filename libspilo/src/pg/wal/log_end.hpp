@@ -7,7 +7,7 @@
 
 #include "model/cluster_view.hpp"
 #include "pg/datadir/control_file.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 #include "spilo/core/ids.hpp"
 
 namespace spilo::pg {

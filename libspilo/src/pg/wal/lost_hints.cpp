@@ -60,7 +60,7 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
                                                      LogPosition checkpoint) const {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
-  GiveWayFacts replayed;
+  WalExtent replayed;
   replayed.timeline = control->reached_timeline();
   replayed.history = read_history(places_.data_dir(), replayed.timeline);
   // A primary writes no WAL for hint bits on a page that is already dirty. After a promotion, pages can
@@ -142,7 +142,7 @@ Async<bool> OwnLog::may_have_unlogged_hints(Divergence parted) const {
 Async<bool> OwnLog::may_have_dead_index_entries(Divergence parted, LogPosition checkpoint) const {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
-  GiveWayFacts own;
+  WalExtent own;
   own.timeline = control->reached_timeline();
   if (own.timeline <= checkpoint.timeline) co_return false;
   own.history = read_history(places_.data_dir(), own.timeline);
@@ -179,7 +179,7 @@ Async<bool> OwnLog::may_have_records(ControlData control,
                                      Lsn begin,
                                      Lsn end,
                                      std::vector<std::string> types) const {
-  GiveWayFacts own;
+  WalExtent own;
   own.timeline = control.reached_timeline();
   own.history = read_history(places_.data_dir(), own.timeline);
   own.end = end;

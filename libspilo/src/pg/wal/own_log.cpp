@@ -50,8 +50,8 @@ Async<Outcome> OwnLog::read_wal(Command command,
   co_return outcome;
 }
 
-Async<GiveWayFacts> OwnLog::position(TimePoint deadline) {
-  GiveWayFacts out;
+Async<WalExtent> OwnLog::position(TimePoint deadline) {
+  WalExtent out;
   if (postmaster_.live()) {
     const auto here = co_await session_.ask(
         "SELECT ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int, "
@@ -195,7 +195,7 @@ Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const
   co_return listed;
 }
 
-Async<std::string> OwnLog::commits_after(Divergence parted, GiveWayFacts own) const {
+Async<std::string> OwnLog::commits_after(Divergence parted, WalExtent own) const {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
   const auto spans = spans_after(parted, std::move(own));

@@ -8,7 +8,7 @@
 #include "pg/base/command.hpp"
 #include "pg/datadir/control_file.hpp"
 #include "pg/part.hpp"
-#include "pg/site/give_way.hpp"
+#include "pg/wal/history_file.hpp"
 
 namespace spilo::pg {
 
@@ -18,7 +18,7 @@ class OwnLog : Part {
 
   // The local server's timeline with its history, and the end of its WAL. An Error if the server is
   // a standby or did not shut down cleanly.
-  Async<GiveWayFacts> position(TimePoint deadline);
+  Async<WalExtent> position(TimePoint deadline);
   // The application_name of the standby that is connected to this replication slot. Empty if there
   // is none.
   Async<std::string> reader_of(std::string slot, TimePoint deadline);
@@ -41,7 +41,7 @@ class OwnLog : Part {
   // The number of transactions that this server committed after `parted`, the last position that it
   // has in common with another server. As text: "3 transactions". If some WAL can't be read: "at
   // least 3 transactions", or only "the transactions". Empty: none.
-  Async<std::string> commits_after(Divergence parted, GiveWayFacts own) const;
+  Async<std::string> commits_after(Divergence parted, WalExtent own) const;
   // Whether a long transaction has got its outcome here after `parted`, if this server was a standby
   // at `checkpoint` or later.
   // A transaction is long if it began before `checkpoint`. The outcome is a commit, or the rollback

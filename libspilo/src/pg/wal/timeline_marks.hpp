@@ -22,7 +22,7 @@
 
 #include "base/disk_writer.hpp"
 #include "pg/part.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 #include "wal/timelines.hpp"
 
 namespace spilo::pg {

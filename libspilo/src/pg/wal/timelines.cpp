@@ -9,7 +9,7 @@
 #include "base/files.hpp"
 #include "core/numbers.hpp"
 #include "model/codec.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {

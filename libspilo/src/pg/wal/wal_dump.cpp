@@ -30,7 +30,7 @@ std::function<void(std::string_view)> by_line(std::function<void(std::string_vie
   };
 }
 
-std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own) {
+std::vector<WalSpan> spans_after(const Divergence& parted, WalExtent own) {
   std::vector<WalSpan> spans;
   Lsn begin{};
   own.history.push_back(TimelineEnd{own.timeline, own.end});

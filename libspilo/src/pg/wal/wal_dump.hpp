@@ -7,8 +7,7 @@
 #include <vector>
 
 #include "pg/datadir/control_file.hpp"
-#include "pg/rejoin/rejoin.hpp"
-#include "pg/site/give_way.hpp"
+#include "pg/wal/history_file.hpp"
 
 namespace spilo::pg {
 
@@ -27,6 +26,6 @@ struct WalSpan {  // WAL of one timeline
 
 // The WAL of `own` after `parted`. Only the position counts: the other server's history can name a
 // timeline that this other server has never reached.
-std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own);
+std::vector<WalSpan> spans_after(const Divergence& parted, WalExtent own);
 
 }  // namespace spilo::pg

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/files.hpp"
-#include "pg/rejoin/rejoin.hpp"
+#include "pg/wal/history_file.hpp"
 
 namespace spilo::pg {
 

@@ -11,10 +11,10 @@
 #include <string>
 #include <vector>
 
+#include "diagnose/requirements.hpp"
 #include "model/node_view.hpp"
 #include "pg/part.hpp"
 #include "runtime/pause.hpp"
-#include "survey/requirements.hpp"
 
 namespace spilo::pg {
 

@@ -1,4 +1,4 @@
-#include "server/library_check.hpp"
+#include "diagnose/library_check.hpp"
 
 #include <fmt/format.h>
 
@@ -10,9 +10,9 @@
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
 #include "core/lines.hpp"
+#include "diagnose/requirements.hpp"
 #include "model/receiver_library.hpp"
 #include "runtime/with_deadline.hpp"
-#include "survey/requirements.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

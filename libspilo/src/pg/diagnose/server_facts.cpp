@@ -1,4 +1,4 @@
-#include "survey/server_facts.hpp"
+#include "diagnose/server_facts.hpp"
 
 #include <fmt/format.h>
 

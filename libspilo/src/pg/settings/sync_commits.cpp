@@ -1,4 +1,4 @@
-#include "server/sync_commits.hpp"
+#include "settings/sync_commits.hpp"
 
 #include <fmt/format.h>
 

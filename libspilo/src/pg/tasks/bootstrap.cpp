@@ -9,13 +9,13 @@
 #include <utility>
 
 #include "base/files.hpp"
+#include "base/versions.hpp"
 #include "base/warn_of.hpp"
 #include "core/comma_list.hpp"
 #include "create/initdb_defaults.hpp"
 #include "create/private_socket.hpp"
 #include "datadir/creation_tag.hpp"
 #include "impl.hpp"
-#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

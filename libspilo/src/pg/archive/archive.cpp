@@ -1,4 +1,4 @@
-#include "wal/archive.hpp"
+#include "archive/archive.hpp"
 
 #include <fmt/format.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-#include "datadir/server_lock.hpp"
+#include "server/server_lock.hpp"
 
 #include <fcntl.h>
 #include <linux/magic.h>

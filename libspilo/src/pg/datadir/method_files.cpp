@@ -1,4 +1,4 @@
-#include "copy/method_files.hpp"
+#include "datadir/method_files.hpp"
 
 #include <fmt/format.h>
 #include <sys/stat.h>

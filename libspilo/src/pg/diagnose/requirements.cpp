@@ -1,4 +1,4 @@
-#include "survey/requirements.hpp"
+#include "diagnose/requirements.hpp"
 
 #include <fmt/format.h>
 

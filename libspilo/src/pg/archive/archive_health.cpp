@@ -1,4 +1,4 @@
-#include "wal/archive_health.hpp"
+#include "archive/archive_health.hpp"
 
 #include <fmt/format.h>
 

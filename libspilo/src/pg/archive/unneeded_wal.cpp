@@ -1,4 +1,4 @@
-#include "wal/unneeded_wal.hpp"
+#include "archive/unneeded_wal.hpp"
 
 #include <fmt/format.h>
 #include <unistd.h>

@@ -4,8 +4,8 @@
 #include <string>
 #include <vector>
 
+#include "base/library_search.hpp"
 #include "pg/base/connection.hpp"
-#include "survey/library_search.hpp"
 
 namespace spilo::pg {
 

@@ -1,4 +1,4 @@
-#include "survey/own_roles.hpp"
+#include "diagnose/own_roles.hpp"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

@@ -2,7 +2,7 @@
 // PgController describes both functions.
 #pragma once
 
-#include "pg/controller.hpp"
+#include "pg/base/options.hpp"
 #include "server/local_session.hpp"
 #include "upstream/other_servers.hpp"
 

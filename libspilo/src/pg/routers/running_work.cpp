@@ -1,4 +1,4 @@
-#include "server/running_work.hpp"
+#include "routers/running_work.hpp"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

@@ -1,4 +1,4 @@
-#include "survey/library_search.hpp"
+#include "base/library_search.hpp"
 
 #include <unistd.h>
 

@@ -1,4 +1,4 @@
-#include "survey/fitness.hpp"
+#include "diagnose/fitness.hpp"
 
 #include <fmt/format.h>
 

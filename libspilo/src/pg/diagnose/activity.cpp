@@ -1,4 +1,4 @@
-#include "survey/activity.hpp"
+#include "diagnose/activity.hpp"
 
 #include <fmt/format.h>
 

@@ -7,10 +7,10 @@
 #include <utility>
 
 #include "base/files.hpp"
+#include "base/versions.hpp"
 #include "base/warn_of.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "impl.hpp"
-#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

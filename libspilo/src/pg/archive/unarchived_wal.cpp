@@ -1,4 +1,4 @@
-#include "wal/unarchived_wal.hpp"
+#include "archive/unarchived_wal.hpp"
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -10,10 +10,10 @@
 #include <fstream>
 #include <string_view>
 
+#include "archive/unneeded_wal.hpp"
 #include "base/files.hpp"
 #include "pg/base/command.hpp"
 #include "slots/slot_files.hpp"
-#include "wal/unneeded_wal.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {

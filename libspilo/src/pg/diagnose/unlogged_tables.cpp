@@ -1,8 +1,8 @@
-#include "survey/unlogged_tables.hpp"
+#include "diagnose/unlogged_tables.hpp"
 
 #include "base/foreign_bytes.hpp"
+#include "diagnose/requirements.hpp"
 #include "model/json_parts.hpp"
-#include "survey/requirements.hpp"
 
 namespace spilo::pg {
 namespace {

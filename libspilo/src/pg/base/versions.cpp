@@ -1,4 +1,4 @@
-#include "upgrade/versions.hpp"
+#include "base/versions.hpp"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "archive/unarchived_wal.hpp"
 #include "base/disk_writer.hpp"
 #include "base/files.hpp"
 #include "ha/effect.hpp"
@@ -19,7 +20,6 @@
 #include "settings/configuration.hpp"
 #include "upstream/other_servers.hpp"
 #include "wal/timeline_marks.hpp"
-#include "wal/unarchived_wal.hpp"
 
 namespace spilo::pg {
 
