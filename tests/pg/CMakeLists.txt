@@ -14,6 +14,6 @@ target_link_options(pg_tests PRIVATE -Wl,--export-dynamic-symbol=gss_acquire_cre
 set_tests_properties(pg_tests_mess pg_tests_site_archive PROPERTIES COST 100 TIMEOUT 1200)
 set_tests_properties(pg_tests_command PROPERTIES COST 15)
 # Each of these files tests only one class, and takes less time than the others.
-foreach(part IN ITEMS config_files copier giving_way new_cluster rewinder slot_files sync_commits unarchived_wal)
+foreach(part IN ITEMS config_files copier external_check new_cluster rewinder slot_files sync_commits unarchived_wal)
   set_tests_properties(pg_tests_${part} PROPERTIES COST 10)
 endforeach()

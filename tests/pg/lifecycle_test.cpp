@@ -97,7 +97,7 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
 
   // pg_waldump must confirm that the shutdown checkpoint is the last record, and that it ends at
   // `checkpoint_end`.
-  const auto waldump = run(bench.io, [&]() -> Async<pg::Outcome> {
+  const auto waldump = run(bench.io, [&]() -> Async<pg::ProgramEnd> {
     pg::Command command(programs_directory() + "/pg_waldump");
     command.arg("--path=" + node.options.data_dir + "/pg_wal").arg("--timeline=1");
     command.arg("--start=" + to_text(view.checkpoint_lsn)).env("LC_ALL", "C");
@@ -110,7 +110,7 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
         std::string::npos);
 
   // The agent reads pg_control by itself. pg_controldata must show the same values.
-  const auto text = run(bench.io, [&]() -> Async<pg::Outcome> {
+  const auto text = run(bench.io, [&]() -> Async<pg::ProgramEnd> {
     pg::Command command(programs_directory() + "/pg_controldata");
     command.arg(node.options.data_dir).env("LC_ALL", "C");
     co_return co_await pg::run_program(bench.clock, command, bench.clock.now() + 10s);

@@ -10,7 +10,7 @@
 
 #include "pg/copy/new_copy.hpp"
 #include "pg/node.hpp"
-#include "pg/rejoin/kept_files.hpp"
+#include "pg/rejoin/rewind_undo.hpp"
 #include "pg/server/checkpoints.hpp"
 #include "pg/settings/configuration.hpp"
 #include "pg/upstream/upstream_log.hpp"
@@ -81,7 +81,7 @@ struct Parts {
   pg::Configuration configuration{context};
   pg::OtherServers others{context};
   pg::UpstreamLog upstream_log{context, others};
-  pg::KeptFiles kept_files{places, data, clock, log, say};
+  pg::RewindUndo rewind_undo{places, data, clock, log, say};
   pg::OwnLog own_log{context};
 };
 

@@ -17,7 +17,7 @@ struct FormerPrimary : Parts {
     use_programs();
     return run(io, rewinder.rewind(task));
   }
-  pg::Rewinder rewinder{context, kept_files, others, own_log, upstream_log, configuration};
+  pg::Rewinder rewinder{context, rewind_undo, others, own_log, upstream_log, configuration};
 };
 
 Async<bool> answer_to(boost::asio::awaitable<bool> question) {

@@ -10,14 +10,17 @@ using spilo::test::SimFixture;
 
 namespace {
 
-Outcome switchover(SimFixture& f, const char* from, const char* to, const char* when = "") {
+OperationResult switchover(SimFixture& f, const char* from, const char* to, const char* when = "") {
   return f.run(f.operations.switchover(NodeName(from), NodeName(to), when, false));
 }
-Outcome failover(SimFixture& f, const char* to, const char* from = "", const char* when = "") {
+OperationResult failover(SimFixture& f,
+                         const char* to,
+                         const char* from = "",
+                         const char* when = "") {
   return f.run(f.operations.failover(NodeName(from), NodeName(to), when, NodeName()));
 }
 
-void refused(SimFixture& f, const Outcome& outcome, int status, std::string_view text) {
+void refused(SimFixture& f, const OperationResult& outcome, int status, std::string_view text) {
   CHECK(outcome.status == status);
   CHECK(outcome.text.substr(0, text.size()) == text);
   CHECK(f.peek("failover") == "(absent)");  // no request was written

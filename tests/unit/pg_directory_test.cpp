@@ -17,7 +17,7 @@
 #include "pg/base/warn_of.hpp"
 #include "pg/copy/new_copy.hpp"
 #include "pg/datadir/disk_check.hpp"
-#include "pg/rejoin/kept_files.hpp"
+#include "pg/rejoin/rewind_undo.hpp"
 #include "pg/server/server_log.hpp"
 #include "pg/wal/timeline_marks.hpp"
 #include "pg/wal/wal_files.hpp"
@@ -211,7 +211,7 @@ TEST_CASE("a configured program that has failed gives the data directory back") 
 TEST_CASE("files that pg_rewind changes are kept, and put back") {
   DirectoryParts parts;
   std::vector<std::string> said;
-  pg::KeptFiles kept(parts.places, parts.data, parts.clock, parts.log, [&](std::string text) {
+  pg::RewindUndo kept(parts.places, parts.data, parts.clock, parts.log, [&](std::string text) {
     said.push_back(std::move(text));
   });
   fs::create_directory(parts.path + "/global");

@@ -101,8 +101,8 @@ auto call_cluster(const Impl& impl,
                   TimeLimit limit,
                   Work work,
                   const char* name = __builtin_FUNCTION()) {
-  using Outcome = std::invoke_result_t<Work, ClientCall&>;
-  const auto with_state = [&](ClientCall& call) -> Outcome {
+  using Returned = std::invoke_result_t<Work, ClientCall&>;
+  const auto with_state = [&](ClientCall& call) -> Returned {
     auto state = state_of(call.picture.view, call.settings.store.scope, call.cluster.where());
     if (!state) return state.error();
     call.state = std::move(*state);

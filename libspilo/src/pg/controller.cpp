@@ -185,9 +185,9 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
   const bool trusts_files =
       task.kind == ha::TaskKind::start || (task.kind == ha::TaskKind::rejoin && !task.force);
   // Undo pg_rewind before a copy, too. The kept files can't undo what a configured program has changed.
-  if ((trusts_files || task.kind == ha::TaskKind::rejoin) && kept_files.can_undo() &&
+  if ((trusts_files || task.kind == ha::TaskKind::rejoin) && rewind_undo.can_undo() &&
       !copy.program_unfinished()) {
-    const auto undone = co_await kept_files.put_back();
+    const auto undone = co_await rewind_undo.put_back();
     if (undone.has_error()) log.error("{}", undone.error().text());
   }
 

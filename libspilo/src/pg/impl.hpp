@@ -44,8 +44,8 @@
 #include "pg/datadir/control_file.hpp"
 #include "pg/rejoin/rejoin.hpp"
 #include "pg/site/give_way.hpp"
-#include "rejoin/kept_files.hpp"
 #include "rejoin/rejoin_task.hpp"
+#include "rejoin/rewind_undo.hpp"
 #include "routers/hold.hpp"
 #include "routers/router_access.hpp"
 #include "routers/running_work.hpp"
@@ -61,7 +61,7 @@
 #include "settings/pending_restart.hpp"
 #include "settings/settings.hpp"
 #include "settings/sync_commits.hpp"
-#include "site/giving_way.hpp"
+#include "site/external_check.hpp"
 #include "slots/new_slots.hpp"
 #include "slots/slot_files.hpp"
 #include "slots/slot_loader.hpp"
@@ -331,13 +331,13 @@ struct PgController::Impl final : Rejoin::Tasks {
   OtherServers others{context};
   NewSlots new_slots{context, others};
   UpstreamLog upstream_log{context, others};
-  KeptFiles kept_files{places, data, clock, log, tell};
+  RewindUndo rewind_undo{places, data, clock, log, tell};
   TlsFiles tls_files{context, configuration};
   Copier copier{context, copy, others, configuration};
   SlotFiles slot_files{context, configuration.settings(), others};
   SlotLoader slot_loader{context, slot_files};
   OwnLog own_log{context};
-  GivingWay giving_way{context, own_log, others, upstream_log};
+  ExternalCheck external_check{context, own_log, others, upstream_log};
   UnarchivedWal unarchived_wal{context, configuration};
   UnneededWal unneeded_wal{context};
   NewCluster new_cluster{context, copy};
@@ -389,12 +389,12 @@ struct PgController::Impl final : Rejoin::Tasks {
                  marks,
                  others,
                  upstream_log,
-                 kept_files,
+                 rewind_undo,
                  tls_files,
                  copier,
                  slot_files,
                  own_log,
-                 giving_way,
+                 external_check,
                  unarchived_wal,
                  replay,
                  blocked_replay,

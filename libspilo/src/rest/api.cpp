@@ -310,7 +310,7 @@ RestApi::Reply RestApi::show_store(Action action, std::shared_ptr<const PublicSt
 }
 
 RestApi::Reply RestApi::cancel_switchover() {
-  const Outcome outcome = co_await operations_.cancel_switchover();
+  const OperationResult outcome = co_await operations_.cancel_switchover();
   co_return outcome_reply(outcome);
 }
 
@@ -348,12 +348,12 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
       co_return outcome_reply(store_failed("switchover was not requested", view.error()));
     const auto chosen = candidate_in_zone(*view, zone);
     if (chosen.name.empty())
-      co_return outcome_reply(
-          Outcome(412, "switchover is not possible: " + chosen.refusal, Reason::no_candidate));
+      co_return outcome_reply(OperationResult(
+          412, "switchover is not possible: " + chosen.refusal, Reason::no_candidate));
     candidate = chosen.name;
   }
 
-  Outcome outcome;
+  OperationResult outcome;
   if (switchover) {
     outcome = co_await operations_.switchover(std::move(leader),
                                               std::move(candidate),
@@ -374,7 +374,7 @@ RestApi::Reply RestApi::change_config(Request request, bool replace) {
   if (body.refused()) co_return body.take_refusal();
   json::Value document = body.document();
   document.erase(adjusted_key);  // a client may send back an answer that has this key
-  Outcome outcome;
+  OperationResult outcome;
   if (replace) {
     outcome = co_await operations_.replace_config(std::move(document));
   } else {
@@ -406,9 +406,10 @@ RestApi::Reply RestApi::ask(ha::OperatorRequest request) {
     co_return text_reply(503, "this node takes no requests", Reason::member_unavailable);
   const auto reply = co_await node_.serve(std::move(request));
   if (!reply)
-    co_return outcome_reply(Outcome(503, reply.error().text(), code_of_error(reply.error())));
+    co_return outcome_reply(
+        OperationResult(503, reply.error().text(), code_of_error(reply.error())));
 
-  Outcome outcome(reply->status, reply->text, reply->code);
+  OperationResult outcome(reply->status, reply->text, reply->code);
   outcome.cause = reply->cause;
   co_return outcome_reply(outcome);
 }
@@ -431,10 +432,10 @@ RestApi::Reply RestApi::restart(Request request) {
   const auto& node = status->node;
   if (!node || node->observed_at < restarted || !node->started_as_before) co_return reply;
   co_return outcome_reply(
-      Outcome(503,
-              "restart failed: PostgreSQL runs, but not with its changed settings: " +
-                  node->configuration_problem,
-              ReplyCode::failed));
+      OperationResult(503,
+                      "restart failed: PostgreSQL runs, but not with its changed settings: " +
+                          node->configuration_problem,
+                      ReplyCode::failed));
 }
 
 RestApi::Reply RestApi::reinitialize(Request request) {

@@ -34,11 +34,14 @@ bool is_version(const std::string& text) {
   return digit;
 }
 
-std::optional<Outcome> wrong_type(const char* key, const char* wanted, const json::Value& value) {
-  return Outcome(400, fmt::format("{} must be {}, not {}", key, wanted, json::dump(value)));
+std::optional<OperationResult> wrong_type(const char* key,
+                                          const char* wanted,
+                                          const json::Value& value) {
+  return OperationResult(400, fmt::format("{} must be {}, not {}", key, wanted, json::dump(value)));
 }
 
-std::optional<Outcome> read_filters(const json::Value& document, ha::OperatorRequest& order) {
+std::optional<OperationResult> read_filters(const json::Value& document,
+                                            ha::OperatorRequest& order) {
   if (const auto* role = document.find("role"); role != nullptr) {
     static constexpr std::array<std::string_view, 3> roles = {
         "primary", "replica", "standby_leader"};
@@ -84,7 +87,7 @@ net::HttpResponse text_reply(int status, std::string sentence, std::optional<Rea
   return net::HttpResponse(status, std::move(headers), std::move(sentence));
 }
 
-net::HttpResponse outcome_reply(const Outcome& outcome) {
+net::HttpResponse outcome_reply(const OperationResult& outcome) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "text/html");
   headers.emplace_back(reply_code_header, to_text(outcome.code));
@@ -143,17 +146,18 @@ Body read_body(const Request& request, Body::Rule rule) {
   return Body(std::move(*document));
 }
 
-std::optional<Outcome> problem_of_hold(const json::Value& document) {
+std::optional<OperationResult> problem_of_hold(const json::Value& document) {
   for (const char* key : {"no_terminate", "spare_ddl", "terminate"})
     if (const auto* flag = document.find(key);
         flag != nullptr && !flag->is_null() && !flag->is_bool())
-      return Outcome(400, fmt::format("{} must be true or false, not {}", key, flag->type_name()));
+      return OperationResult(
+          400, fmt::format("{} must be true or false, not {}", key, flag->type_name()));
   return std::nullopt;
 }
 
-std::optional<Outcome> read_restart(const json::Value& document,
-                                    WallTime now,
-                                    ha::OperatorRequest& order) {
+std::optional<OperationResult> read_restart(const json::Value& document,
+                                            WallTime now,
+                                            ha::OperatorRequest& order) {
   static constexpr std::array<std::string_view, 7> known = {"schedule",
                                                             "role",
                                                             "postgres_version",
@@ -163,7 +167,7 @@ std::optional<Outcome> read_restart(const json::Value& document,
                                                             "spare_ddl"};
   for (const auto& [key, value] : *document.as_object())
     if (!std::ranges::contains(known, key))
-      return Outcome(400, fmt::format("Unknown filter for the scheduled restart: {}", key));
+      return OperationResult(400, fmt::format("Unknown filter for the scheduled restart: {}", key));
   auto problem = read_filters(document, order);
   if (!problem) problem = problem_of_hold(document);
   if (problem) return problem;

@@ -20,7 +20,7 @@ void add_error_header(net::HttpHeaders& headers,
 
 net::HttpResponse text_reply(int status, std::string sentence, std::optional<Reason> cause = {});
 // The answer to an operator's request, with its code and its reason in headers.
-net::HttpResponse outcome_reply(const Outcome& outcome);
+net::HttpResponse outcome_reply(const OperationResult& outcome);
 net::HttpResponse json_reply(int status,
                              const json::Value& value,
                              std::optional<Reason> cause = {});
@@ -53,11 +53,11 @@ Body read_body(const Request& request, Body::Rule rule);
 
 // Reads the filters of POST /restart into `order`. If one of them is invalid, returns the answer
 // that refuses the request.
-std::optional<Outcome> read_restart(const json::Value& document,
-                                    WallTime now,
-                                    ha::OperatorRequest& order);
+std::optional<OperationResult> read_restart(const json::Value& document,
+                                            WallTime now,
+                                            ha::OperatorRequest& order);
 
 // Refuses the keys `no_terminate`, `spare_ddl` and `terminate` unless they are true or false.
-std::optional<Outcome> problem_of_hold(const json::Value& document);
+std::optional<OperationResult> problem_of_hold(const json::Value& document);
 
 }  // namespace spilo::rest

@@ -121,10 +121,10 @@ RestApi::Reply RestApi::remove_member(Request request) {
   co_await with_deadline(clock_, deadline, std::move(forgotten));
   if (is_forgotten(*board_.get()))
     co_return text_reply(200, fmt::format("{} is removed, and its slot is dropped", name.str()));
-  co_return outcome_reply(
-      Outcome(503,
-              fmt::format("the slot of {} is not dropped yet: see `spiloctl list`", name.str()),
-              ReplyCode::in_progress));
+  co_return outcome_reply(OperationResult(
+      503,
+      fmt::format("the slot of {} is not dropped yet: see `spiloctl list`", name.str()),
+      ReplyCode::in_progress));
 }
 
 }  // namespace spilo::rest

@@ -38,9 +38,9 @@ net::HttpResponse record_reply(int status,
   if (error.is(errc::conflict))
     return text_reply(409, error.detail(), error.reason().value_or(refusal));
 
-  Outcome out(503, "nothing was changed: " + error.text());
+  OperationResult out(503, "nothing was changed: " + error.text());
   if (!is_certain(error))
-    out = Outcome(
+    out = OperationResult(
         503, "status unknown, check with GET /upgrade: " + error.text(), ReplyCode::in_doubt);
   out.cause = reason_of_store(error);
   return outcome_reply(out);

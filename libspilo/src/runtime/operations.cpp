@@ -43,13 +43,13 @@ Duration patience_of(const ClusterView& view) {
 
 // `text` must be exactly Patroni's, because programs compare it. So the reason is in a separate
 // field.
-Outcome with_reason(int status, std::string text, std::string reason, ReplyCode code) {
-  Outcome out(status, std::move(text), code);
+OperationResult with_reason(int status, std::string text, std::string reason, ReplyCode code) {
+  OperationResult out(status, std::move(text), code);
   out.reason = std::move(reason);
   return out;
 }
 
-Outcome request_not_written(const Error& error) {
+OperationResult request_not_written(const Error& error) {
   auto out =
       with_reason(503, "failed to write failover key into DCS", error.text(), code_of_error(error));
   out.cause = reason_of_store(error);
@@ -88,21 +88,22 @@ struct GoodAnswer {
   }
 };
 
-Outcome invalid_config(std::vector<Violation> violations) {
+OperationResult invalid_config(std::vector<Violation> violations) {
   std::string text = "the configuration was not changed:";
   for (const auto& violation : violations)
     text += fmt::format("\n{}: {}", violation.path, violation.message);
-  Outcome out(422, std::move(text), Reason::invalid_config);
+  OperationResult out(422, std::move(text), Reason::invalid_config);
   out.violations = std::move(violations);
   return out;
 }
 
-std::optional<Outcome> refuse_large_config(const json::Value& document, const dcs::Store& store) {
+std::optional<OperationResult> refuse_large_config(const json::Value& document,
+                                                   const dcs::Store& store) {
   const auto problem = config_size_problem(document, store);
   if (problem.empty()) return std::nullopt;
-  return Outcome(422,
-                 "the configuration was not changed, because it would be " + problem,
-                 Reason::invalid_config);
+  return OperationResult(422,
+                         "the configuration was not changed, because it would be " + problem,
+                         Reason::invalid_config);
 }
 
 }  // namespace
@@ -116,10 +117,10 @@ struct Operations::Request {
   }
   void saw(std::string name, TimePoint at) {
     if (!phases.empty() && phases.back().name == name) return;
-    phases.push_back(OutcomePhase{std::move(name), at - started});
+    phases.push_back(OperationPhase{std::move(name), at - started});
   }
-  Outcome status_unknown() const {
-    return Outcome(
+  OperationResult status_unknown() const {
+    return OperationResult(
         503,
         fmt::format("{} status unknown after {} seconds; operation may still be in progress",
                     title(),
@@ -141,37 +142,38 @@ struct Operations::Request {
   dcs::Version written;
   std::uint64_t record = 0;  // number of the board's last decision before the request
   TimePoint started{};
-  std::vector<OutcomePhase> phases;
+  std::vector<OperationPhase> phases;
 };
 
-std::optional<Outcome> parse_schedule(std::string_view text,
-                                      WallTime now,
-                                      std::string_view action,
-                                      WallTime& at) {
+std::optional<OperationResult> parse_schedule(std::string_view text,
+                                              WallTime now,
+                                              std::string_view action,
+                                              WallTime& at) {
   const auto time = codec::parse_civil_time(text);
   if (!time)
-    return Outcome(422,
-                   "Unable to parse scheduled timestamp. It should be in an unambiguous format, "
-                   "e.g. ISO 8601");
+    return OperationResult(
+        422,
+        "Unable to parse scheduled timestamp. It should be in an unambiguous format, "
+        "e.g. ISO 8601");
   // Refuse a time without a time zone, because it is ambiguous.
   if (!time->offset)
-    return Outcome(400,
-                   fmt::format("Timezone information is mandatory for the scheduled {}", action));
+    return OperationResult(
+        400, fmt::format("Timezone information is mandatory for the scheduled {}", action));
   at = time->clock - *time->offset;
-  if (at < now) return Outcome(422, fmt::format("Cannot schedule {} in the past", action));
+  if (at < now) return OperationResult(422, fmt::format("Cannot schedule {} in the past", action));
   return std::nullopt;
 }
 
-Outcome store_failed(std::string_view what, const Error& error) {
+OperationResult store_failed(std::string_view what, const Error& error) {
   // The store's servers can have a lower limit of size than its adapter knows.
   const bool invalid = error.is(errc::invalid_argument);
   const bool refuses = invalid || error.is(errc::denied);
-  Outcome out(invalid ? 422 : 503,
-              fmt::format("{}: the store {}: {}",
-                          what,
-                          refuses ? "refuses the request" : "does not answer",
-                          error.text()),
-              code_of_error(error));
+  OperationResult out(invalid ? 422 : 503,
+                      fmt::format("{}: the store {}: {}",
+                                  what,
+                                  refuses ? "refuses the request" : "does not answer",
+                                  error.text()),
+                      code_of_error(error));
   out.cause = reason_of_store(error);
   return out;
 }
@@ -196,7 +198,7 @@ std::uint64_t Operations::last_record() const noexcept {
 }
 
 // If this node has refused the request, adds the reason from the records of its decisions.
-void Operations::explain(Outcome& failure, std::uint64_t since) const {
+void Operations::explain(OperationResult& failure, std::uint64_t since) const {
   if (board_ == nullptr) return;
 
   const auto& records = board_->records();
@@ -216,12 +218,12 @@ bool Operations::hands_over() const noexcept {
   return board_ != nullptr && board_->get()->hands_over;
 }
 
-asio::awaitable<Outcome> Operations::switchover(NodeName leader,
-                                                NodeName candidate,
-                                                std::string scheduled_at,
-                                                bool no_terminate,
-                                                bool spare_ddl,
-                                                bool terminate) {
+asio::awaitable<OperationResult> Operations::switchover(NodeName leader,
+                                                        NodeName candidate,
+                                                        std::string scheduled_at,
+                                                        bool no_terminate,
+                                                        bool spare_ddl,
+                                                        bool terminate) {
   Request request;
   request.leader = std::move(leader);
   request.candidate = std::move(candidate);
@@ -232,10 +234,10 @@ asio::awaitable<Outcome> Operations::switchover(NodeName leader,
   return change_leader(std::move(request));
 }
 
-asio::awaitable<Outcome> Operations::failover(NodeName leader,
-                                              NodeName candidate,
-                                              std::string scheduled_at,
-                                              NodeName led_by) {
+asio::awaitable<OperationResult> Operations::failover(NodeName leader,
+                                                      NodeName candidate,
+                                                      std::string scheduled_at,
+                                                      NodeName led_by) {
   Request request;
   request.kind = Kind::failover;
   request.leader = std::move(leader);
@@ -245,11 +247,11 @@ asio::awaitable<Outcome> Operations::failover(NodeName leader,
   return change_leader(std::move(request));
 }
 
-asio::awaitable<Outcome> Operations::change_leader(Request request) {
+asio::awaitable<OperationResult> Operations::change_leader(Request request) {
   co_await asio::this_coro::throw_if_cancelled(false);
   request.started = store_.clock().now();
   request.record = last_record();
-  Outcome out = co_await carry_out(request);
+  OperationResult out = co_await carry_out(request);
 
   // Right after a switchover no candidate is ready yet, and spiloctl repeats its request.
   const auto level = out.code == ReplyCode::no_candidate ? LogLevel::info : LogLevel::warning;
@@ -257,11 +259,11 @@ asio::awaitable<Outcome> Operations::change_leader(Request request) {
   co_return out;
 }
 
-asio::awaitable<Outcome> Operations::carry_out(Request& request) {
+asio::awaitable<OperationResult> Operations::carry_out(Request& request) {
   if (request.kind == Kind::failover && request.candidate.empty())
-    co_return Outcome(400, "Failover could be performed only to a specific candidate");
+    co_return OperationResult(400, "Failover could be performed only to a specific candidate");
   if (request.kind == Kind::switchover && request.leader.empty())
-    co_return Outcome(400, "Switchover could be performed only from a specific leader");
+    co_return OperationResult(400, "Switchover could be performed only from a specific leader");
 
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
   if (!view)
@@ -274,45 +276,50 @@ asio::awaitable<Outcome> Operations::carry_out(Request& request) {
   refused = co_await write_request(request);
   if (refused) co_return std::move(*refused);
   request.saw("requested", store_.clock().now());
-  if (request.scheduled_at) co_return Outcome(202, "Switchover scheduled");
+  if (request.scheduled_at) co_return OperationResult(202, "Switchover scheduled");
   co_return co_await watch_request(request);
 }
 
 // Makes the same checks as Patroni, in the same order. Returns the answer that refuses the request,
 // or nothing if the request can be written to the store.
-asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) {
+asio::awaitable<std::optional<OperationResult>> Operations::objection(Request& request) {
   const ClusterView& view = request.view;
   const bool paused = config_of(view).pause;
-  std::optional<Outcome> out;
+  std::optional<OperationResult> out;
   if (auto why = upgrade::obstacle_of_handover(view); !why.empty())
-    co_return Outcome(412, std::move(why), Reason::upgrade_running);
+    co_return OperationResult(412, std::move(why), Reason::upgrade_running);
   if (!request.scheduled_text.empty()) {
-    if (request.kind == Kind::failover) co_return Outcome(400, "Failover can't be scheduled");
+    if (request.kind == Kind::failover)
+      co_return OperationResult(400, "Failover can't be scheduled");
     if (paused)
-      co_return Outcome(400, "Can't schedule switchover in the paused state", Reason::paused);
+      co_return OperationResult(
+          400, "Can't schedule switchover in the paused state", Reason::paused);
     WallTime at{};
     out = parse_schedule(request.scheduled_text, store_.clock().wall_now(), "switchover", at);
     if (out) co_return out;
     request.scheduled_at = at;
   }
   if (paused && request.candidate.empty())
-    co_return Outcome(400,
-                      "Switchover is possible only to a specific candidate in a paused state",
-                      Reason::paused);
+    co_return OperationResult(
+        400,
+        "Switchover is possible only to a specific candidate in a paused state",
+        Reason::paused);
   // If a failover request names the leader, treat it as a switchover: that leader has to hand over.
   if (!request.leader.empty()) request.kind = Kind::switchover;
   if (request.leader == request.candidate)
-    co_return Outcome(400, "Switchover target and source are the same", Reason::already_leader);
+    co_return OperationResult(
+        400, "Switchover target and source are the same", Reason::already_leader);
   if (request.scheduled_at) co_return out;
 
   if (!request.leader.empty() && request.old_leader != request.leader)
-    co_return Outcome(412, "leader name does not match", Reason::leader_mismatch);
+    co_return OperationResult(412, "leader name does not match", Reason::leader_mismatch);
   // Without a leader the candidate may lack any number of commits. The operator has not accepted this.
   if (!request.led_by.empty() && request.old_leader != request.led_by)
-    co_return Outcome(412,
-                      fmt::format("{} no longer leads: check the cluster, and repeat the request",
-                                  request.led_by.str()),
-                      Reason::leader_mismatch);
+    co_return OperationResult(
+        412,
+        fmt::format("{} no longer leads: check the cluster, and repeat the request",
+                    request.led_by.str()),
+        Reason::leader_mismatch);
   const bool sync = config_of(view).synchronous_mode && !view.sync.leader.empty();
   // In quorum mode any member can be the candidate. The votes of the other members can show that it
   // has all commits.
@@ -320,14 +327,15 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
   std::vector<Member> candidates;
   if (!request.candidate.empty()) {
     if (request.kind == Kind::switchover && priority_sync && !view.sync.names(request.candidate))
-      co_return Outcome(
+      co_return OperationResult(
           412, "candidate name does not match with sync_standby", ReplyCode::no_candidate);
     const auto* member = view.member(request.candidate);
-    if (member == nullptr) co_return Outcome(412, "candidate does not exists", Reason::no_member);
+    if (member == nullptr)
+      co_return OperationResult(412, "candidate does not exists", Reason::no_member);
     if (request.candidate == request.old_leader)
-      co_return Outcome(412,
-                        fmt::format("{} is the leader already", request.candidate.str()),
-                        Reason::already_leader);
+      co_return OperationResult(412,
+                                fmt::format("{} is the leader already", request.candidate.str()),
+                                Reason::already_leader);
     candidates.push_back(*member);
   } else {
     for (const auto& member : view.members) {
@@ -336,9 +344,10 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
     }
     const auto impossible = fmt::format("{} is not possible: ", request.action());
     if (candidates.empty() && sync)
-      co_return Outcome(412, impossible + "can not find sync_standby", ReplyCode::no_candidate);
+      co_return OperationResult(
+          412, impossible + "can not find sync_standby", ReplyCode::no_candidate);
     if (candidates.empty())
-      co_return Outcome(
+      co_return OperationResult(
           412, impossible + "cluster does not have members except leader", Reason::no_candidate);
   }
   const bool all_tagged =
@@ -382,7 +391,7 @@ asio::awaitable<std::string> Operations::no_good_candidate(std::vector<Member> m
   co_return problems;
 }
 
-asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& request) {
+asio::awaitable<std::optional<OperationResult>> Operations::write_request(Request& request) {
   FailoverRequest value;
   value.leader = request.leader;
   value.candidate = request.candidate;
@@ -395,7 +404,7 @@ asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& reque
   const std::optional<dcs::Version> unconditional;
   const std::optional<LeaderKey> no_fence;
   auto written = co_await store_.write(keys::failover, text, unconditional, no_fence, soon());
-  std::optional<Outcome> out;
+  std::optional<OperationResult> out;
   if (written) {
     request.written = *written;
     co_return out;
@@ -438,7 +447,7 @@ asio::awaitable<bool> Operations::wait_for_change(dcs::Index seen, TimePoint dea
   co_return co_await sleep_until(store_.clock(), std::min(deadline, now + look_again));
 }
 
-asio::awaitable<Outcome> Operations::watch_request(Request& request) {
+asio::awaitable<OperationResult> Operations::watch_request(Request& request) {
   const TimePoint deadline = request.started + patience_of(request.view);
   dcs::Index seen = request.view.index;
   for (;;) {
@@ -458,14 +467,14 @@ asio::awaitable<Outcome> Operations::watch_request(Request& request) {
       request.saw("new leader " + winner.str(), store_.clock().now());
       const bool switched = request.kind == Kind::switchover;
       const bool as_asked = request.candidate.empty() || request.candidate == winner;
-      Outcome out(200,
-                  as_asked ? fmt::format("Successfully {} over to \"{}\"",
-                                         switched ? "switched" : "failed",
-                                         winner.str())
-                           : fmt::format("{} over to \"{}\" instead of \"{}\"",
-                                         switched ? "Switched" : "Failed",
-                                         winner.str(),
-                                         request.candidate.str()));
+      OperationResult out(200,
+                          as_asked ? fmt::format("Successfully {} over to \"{}\"",
+                                                 switched ? "switched" : "failed",
+                                                 winner.str())
+                                   : fmt::format("{} over to \"{}\" instead of \"{}\"",
+                                                 switched ? "Switched" : "Failed",
+                                                 winner.str(),
+                                                 request.candidate.str()));
       if (!as_asked) out.code = ReplyCode::other_leader;
       out.leader = winner;
       out.phases = std::move(request.phases);
@@ -475,7 +484,7 @@ asio::awaitable<Outcome> Operations::watch_request(Request& request) {
     // has the lock, so a deleted request is not always a failure.
     if (!view->leader || view->failover.version == request.written || begun || hands_over())
       continue;
-    Outcome out(503, fmt::format("{} failed", request.title()), ReplyCode::failed);
+    OperationResult out(503, fmt::format("{} failed", request.title()), ReplyCode::failed);
     if (view->failover.requested())
       out.reason = "another request has replaced it";
     else
@@ -484,27 +493,27 @@ asio::awaitable<Outcome> Operations::watch_request(Request& request) {
     out.phases = std::move(request.phases);
     co_return out;
   }
-  Outcome out = request.status_unknown();
+  OperationResult out = request.status_unknown();
   out.phases = std::move(request.phases);
   co_return out;
 }
 
-asio::awaitable<Outcome> Operations::cancel_switchover() {
+asio::awaitable<OperationResult> Operations::cancel_switchover() {
   co_await asio::this_coro::throw_if_cancelled(false);
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
   if (!view) co_return store_failed("the scheduled switchover was not deleted", view.error());
-  if (!view->failover.scheduled_at) co_return Outcome(404, "no switchover is scheduled");
+  if (!view->failover.scheduled_at) co_return OperationResult(404, "no switchover is scheduled");
   if (hands_over() && *view->failover.scheduled_at <= store_.clock().wall_now())
-    co_return Outcome(
+    co_return OperationResult(
         409, "the switchover has begun, and can't be withdrawn any more", Reason::too_late);
   const std::optional<dcs::Version> at = view->failover.version;
   const std::optional<LeaderKey> no_fence;
   auto written = co_await store_.write(keys::failover, "{}", at, no_fence, soon());
-  if (written) co_return Outcome(200, "scheduled switchover deleted");
+  if (written) co_return OperationResult(200, "scheduled switchover deleted");
   if (written.error().is(errc::conflict))
-    co_return Outcome(409,
-                      "the switchover was changed or carried out meanwhile; look again",
-                      Reason::concurrent_change);
+    co_return OperationResult(409,
+                              "the switchover was changed or carried out meanwhile; look again",
+                              Reason::concurrent_change);
   co_return store_failed(
       written.error().is(errc::ambiguous)
           ? "the scheduled switchover may or may not have been deleted, check with `spiloctl list`"
@@ -512,14 +521,14 @@ asio::awaitable<Outcome> Operations::cancel_switchover() {
       written.error());
 }
 
-asio::awaitable<Outcome> Operations::pause(bool wait) {
+asio::awaitable<OperationResult> Operations::pause(bool wait) {
   return set_pause(true, wait);
 }
-asio::awaitable<Outcome> Operations::resume(bool wait) {
+asio::awaitable<OperationResult> Operations::resume(bool wait) {
   return set_pause(false, wait);
 }
 
-asio::awaitable<Outcome> Operations::set_pause(bool paused, bool wait) {
+asio::awaitable<OperationResult> Operations::set_pause(bool paused, bool wait) {
   co_await asio::this_coro::throw_if_cancelled(false);
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
   if (!view)
@@ -527,11 +536,11 @@ asio::awaitable<Outcome> Operations::set_pause(bool paused, bool wait) {
         paused ? "cluster management was not paused" : "cluster management was not resumed",
         view.error());
   if (view->config && view->config->pause == paused)
-    co_return Outcome(
+    co_return OperationResult(
         409, paused ? "Cluster is already paused" : "Cluster is not paused", Reason::already_done);
   auto patch = json::Value::object();
   patch.set("pause", paused ? json::Value(true) : json::Value());
-  Outcome out = co_await patch_config(std::move(patch));
+  OperationResult out = co_await patch_config(std::move(patch));
   if (!out.ok()) co_return out;
   // Each node confirms the change at its next heartbeat. Wait at least 10 s, because a busy node
   // can take longer.
@@ -539,12 +548,12 @@ asio::awaitable<Outcome> Operations::set_pause(bool paused, bool wait) {
       store_.clock().now() +
       std::max<Duration>(seconds(10), config_of(*view).timing.loop_wait + seconds(1));
   if (!wait)
-    co_return Outcome(200,
-                      paused ? "cluster management is paused" : "cluster management is resumed");
+    co_return OperationResult(
+        200, paused ? "cluster management is paused" : "cluster management is resumed");
   co_return co_await await_pause(paused, deadline);
 }
 
-asio::awaitable<Outcome> Operations::await_pause(bool paused, TimePoint deadline) {
+asio::awaitable<OperationResult> Operations::await_pause(bool paused, TimePoint deadline) {
   const std::string done =
       paused ? "cluster management is paused" : "cluster management is resumed";
   std::string missing;
@@ -554,19 +563,20 @@ asio::awaitable<Outcome> Operations::await_pause(bool paused, TimePoint deadline
     if (view) {
       seen = view->index;
       missing = fmt::format("{}", fmt::join(view->unaware_of(paused), ", "));
-      if (missing.empty()) co_return Outcome(200, done);
+      if (missing.empty()) co_return OperationResult(200, done);
     } else {
       co_await sleep_until(store_.clock(), std::min(deadline, store_.clock().now() + look_again));
     }
     const bool go_on = co_await wait_for_change(seen, deadline);
     if (!go_on) break;
   }
-  co_return Outcome(202,
-                    missing.empty() ? done + "; the store stopped answering before all nodes did"
-                                    : fmt::format("{}; not yet recognized by {}", done, missing));
+  co_return OperationResult(202,
+                            missing.empty()
+                                ? done + "; the store stopped answering before all nodes did"
+                                : fmt::format("{}; not yet recognized by {}", done, missing));
 }
 
-asio::awaitable<Outcome> Operations::write_config(json::Value document, dcs::Version at) {
+asio::awaitable<OperationResult> Operations::write_config(json::Value document, dcs::Version at) {
   std::string text = json::dump(document);
   const std::optional<dcs::Version> condition = at;
   const std::optional<LeaderKey> no_fence;
@@ -577,12 +587,12 @@ asio::awaitable<Outcome> Operations::write_config(json::Value document, dcs::Ver
     done = view && view->config && view->config->document == document;
   }
   if (done) {
-    Outcome out(200, "the configuration was changed");
+    OperationResult out(200, "the configuration was changed");
     out.document = std::move(document);
     co_return out;
   }
   if (written.error().is(errc::conflict))
-    co_return Outcome(
+    co_return OperationResult(
         409,
         "the configuration was not changed: another request changed it meanwhile; look at it and "
         "try again",
@@ -594,10 +604,10 @@ asio::awaitable<Outcome> Operations::write_config(json::Value document, dcs::Ver
       written.error());
 }
 
-asio::awaitable<Outcome> Operations::patch_config(json::Value patch) {
+asio::awaitable<OperationResult> Operations::patch_config(json::Value patch) {
   co_await asio::this_coro::throw_if_cancelled(false);
   if (!patch.is_object())
-    co_return Outcome(400, "the configuration was not changed: a patch is a JSON object");
+    co_return OperationResult(400, "the configuration was not changed: a patch is a JSON object");
   // Merging many keys is slow, so refuse such a patch first.
   if (auto refusal = refuse_large_config(patch, store_.store())) co_return std::move(*refusal);
   // One of the competing requests wins each round. Clients wait 5 s for the answer.
@@ -607,14 +617,14 @@ asio::awaitable<Outcome> Operations::patch_config(json::Value patch) {
     if (!view) co_return store_failed("the configuration was not changed", view.error());
     const json::Value before = view->config ? view->config->document : view->unusable_config;
     if (!before.is_object())
-      co_return Outcome(
+      co_return OperationResult(
           503,
           "the configuration was not changed: the store has no usable configuration to "
           "merge into; replace it as a whole (PUT /config)",
           Reason::no_config);
     json::Value document = before;
     if (!json::merge_patch(document, patch)) {
-      Outcome out(200, "nothing to change");
+      OperationResult out(200, "nothing to change");
       out.document = std::move(document);
       co_return out;
     }
@@ -622,21 +632,21 @@ asio::awaitable<Outcome> Operations::patch_config(json::Value patch) {
     auto violations = violations_of_change(before, document);
     if (!violations.empty()) co_return invalid_config(std::move(violations));
     auto adjusted = adjustments_of_change(before, document);
-    Outcome out = co_await write_config(std::move(document), view->config_version);
+    OperationResult out = co_await write_config(std::move(document), view->config_version);
     if (out.ok()) out.violations = std::move(adjusted);
     if (out.status != 409 || store_.clock().now() >= until) co_return out;
   }
 }
 
-asio::awaitable<Outcome> Operations::replace_config(json::Value document) {
+asio::awaitable<OperationResult> Operations::replace_config(json::Value document) {
   co_await asio::this_coro::throw_if_cancelled(false);
   if (!document.is_object())
-    co_return Outcome(400, "the configuration was not changed: it is a JSON object");
+    co_return OperationResult(400, "the configuration was not changed: it is a JSON object");
   if (auto refusal = refuse_large_config(document, store_.store())) co_return std::move(*refusal);
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
   if (!view) co_return store_failed("the configuration was not changed", view.error());
   if (view->config && view->config->document == document) {
-    Outcome out(200, "nothing to change");
+    OperationResult out(200, "nothing to change");
     out.document = std::move(document);
     co_return out;
   }
@@ -646,7 +656,7 @@ asio::awaitable<Outcome> Operations::replace_config(json::Value document) {
   auto adjusted = adjustments_of_change(before, document);
   // The new configuration replaces the stored one completely. So if another request has changed the
   // stored one meanwhile, just try again.
-  Outcome out = co_await write_config(document, view->config_version);
+  OperationResult out = co_await write_config(document, view->config_version);
   for (int attempt = 0; out.status == 409 && attempt < 3; ++attempt) {
     view = co_await store_.load(dcs::Freshness::linearizable, soon());
     if (!view) co_return store_failed("the configuration was not changed", view.error());

@@ -18,31 +18,32 @@
 namespace spilo {
 
 // A phase that an operation has reached, with the time since the operation started.
-struct OutcomePhase {
+struct OperationPhase {
   std::string name;
   Duration after{};
 };
 
 // The result of an operation: an HTTP status and a sentence for people. A class with a constructor,
 // not an aggregate, so that a temporary is safe beside co_await (see ports/async.hpp).
-class Outcome {
+class OperationResult {
  public:
-  Outcome() = default;
-  Outcome(int http, std::string sentence)
-      : Outcome(http, std::move(sentence), code_of_status(http)) {}
-  Outcome(int http, std::string sentence, ReplyCode meaning)
+  OperationResult() = default;
+  OperationResult(int http, std::string sentence)
+      : OperationResult(http, std::move(sentence), code_of_status(http)) {}
+  OperationResult(int http, std::string sentence, ReplyCode meaning)
       : status(http), text(std::move(sentence)), code(meaning) {}
-  Outcome(int http, std::string sentence, Reason why) : Outcome(http, std::move(sentence)) {
+  OperationResult(int http, std::string sentence, Reason why)
+      : OperationResult(http, std::move(sentence)) {
     cause = why;
   }
   bool ok() const noexcept { return status >= 200 && status < 300; }
 
   int status = 0;
-  std::string text;                  // switchover, failover: exactly Patroni's sentence
-  std::string reason;                // details that the sentence lacks; often empty
-  NodeName leader;                   // switchover, failover: the present leader
-  std::vector<OutcomePhase> phases;  // switchover, failover: in order
-  json::Value document;              // configuration: the document that the store has now
+  std::string text;                    // switchover, failover: exactly Patroni's sentence
+  std::string reason;                  // details that the sentence lacks; often empty
+  NodeName leader;                     // switchover, failover: the present leader
+  std::vector<OperationPhase> phases;  // switchover, failover: in order
+  json::Value document;                // configuration: the document that the store has now
   // For changes of the configuration. With status 422: the errors in it. With status 200: the
   // settings in the change whose values the nodes replace by others.
   std::vector<Violation> violations;
@@ -51,15 +52,15 @@ class Outcome {
 };
 
 // The answer to a request that has ended with this error of the store. `what` says what became of it.
-Outcome store_failed(std::string_view what, const Error& error);
+OperationResult store_failed(std::string_view what, const Error& error);
 
 // Reads the time of a scheduled switchover or restart into `at`. `action` is "switchover" or
 // "restart", for error messages. Returns nothing if the time is valid and in the future. Otherwise
 // returns status 400 or 422 with the reason.
-std::optional<Outcome> parse_schedule(std::string_view text,
-                                      WallTime now,
-                                      std::string_view action,
-                                      WallTime& at);
+std::optional<OperationResult> parse_schedule(std::string_view text,
+                                              WallTime now,
+                                              std::string_view action,
+                                              WallTime& at);
 
 // Returns "too large: …" with the limit if `store` can't hold this configuration, otherwise "".
 std::string config_size_problem(const json::Value& document, const dcs::Store& store);
@@ -87,18 +88,18 @@ class Operations {
   // Without it, the operation waits for the result. 200: another node holds the lock. 503: the
   // leader has refused. 503 with "status unknown": there was no result after 2*max(10, loop_wait)
   // seconds. For the last three parameters, see FailoverRequest.
-  boost::asio::awaitable<Outcome> switchover(NodeName leader,
-                                             NodeName candidate,
-                                             std::string scheduled_at,
-                                             bool no_terminate,
-                                             bool spare_ddl = false,
-                                             bool terminate = false);
+  boost::asio::awaitable<OperationResult> switchover(NodeName leader,
+                                                     NodeName candidate,
+                                                     std::string scheduled_at,
+                                                     bool no_terminate,
+                                                     bool spare_ddl = false,
+                                                     bool terminate = false);
   // Promotes `candidate`, with or without a current leader. If `leader` is given, this is a
   // switchover. `led_by` is the leader that the operator has seen. 412: that node no longer leads.
-  boost::asio::awaitable<Outcome> failover(NodeName leader,
-                                           NodeName candidate,
-                                           std::string scheduled_at,
-                                           NodeName led_by);
+  boost::asio::awaitable<OperationResult> failover(NodeName leader,
+                                                   NodeName candidate,
+                                                   std::string scheduled_at,
+                                                   NodeName led_by);
   ClusterStore& store() noexcept { return store_; }
   // Reads the cluster from the store.
   Async<ClusterView> look(TimePoint deadline) {
@@ -106,37 +107,37 @@ class Operations {
   }
   // Cancels the scheduled switchover. 200: it is cancelled. 404: no switchover is scheduled. 409:
   // the request has changed in the meantime, or the switchover has begun.
-  boost::asio::awaitable<Outcome> cancel_switchover();
+  boost::asio::awaitable<OperationResult> cancel_switchover();
 
   // Pause or resume the cluster. With `wait`, the result is 200 when every member has read the
   // change. The wait ends after 10 s or loop_wait + 1 s, whichever is longer. Then the result is
   // 202 with the names of the members that have not read it.
-  boost::asio::awaitable<Outcome> pause(bool wait);
-  boost::asio::awaitable<Outcome> resume(bool wait);
+  boost::asio::awaitable<OperationResult> pause(bool wait);
+  boost::asio::awaitable<OperationResult> resume(bool wait);
 
   // Merges `patch` into the cluster's configuration; null removes a key. 422: the patch was
   // refused, and the result has all errors that it would cause. 409: the configuration was changed
   // at the same time.
-  boost::asio::awaitable<Outcome> patch_config(json::Value patch);
+  boost::asio::awaitable<OperationResult> patch_config(json::Value patch);
   // Replaces the whole configuration. 422 as for a patch. A change by another request at the same
   // time is overwritten.
-  boost::asio::awaitable<Outcome> replace_config(json::Value document);
+  boost::asio::awaitable<OperationResult> replace_config(json::Value document);
 
  private:
   enum class Kind { switchover, failover };
   struct Request;
 
-  boost::asio::awaitable<Outcome> change_leader(Request request);
-  boost::asio::awaitable<Outcome> carry_out(Request& request);
-  boost::asio::awaitable<std::optional<Outcome>> objection(Request& request);
-  boost::asio::awaitable<std::optional<Outcome>> write_request(Request& request);
-  boost::asio::awaitable<Outcome> watch_request(Request& request);
+  boost::asio::awaitable<OperationResult> change_leader(Request request);
+  boost::asio::awaitable<OperationResult> carry_out(Request& request);
+  boost::asio::awaitable<std::optional<OperationResult>> objection(Request& request);
+  boost::asio::awaitable<std::optional<OperationResult>> write_request(Request& request);
+  boost::asio::awaitable<OperationResult> watch_request(Request& request);
   boost::asio::awaitable<bool> wait_for_change(dcs::Index seen, TimePoint deadline);
   boost::asio::awaitable<std::string> no_good_candidate(std::vector<Member> members);
-  boost::asio::awaitable<Outcome> set_pause(bool paused, bool wait);
-  boost::asio::awaitable<Outcome> await_pause(bool paused, TimePoint deadline);
-  boost::asio::awaitable<Outcome> write_config(json::Value document, dcs::Version at);
-  void explain(Outcome& failure, std::uint64_t since) const;
+  boost::asio::awaitable<OperationResult> set_pause(bool paused, bool wait);
+  boost::asio::awaitable<OperationResult> await_pause(bool paused, TimePoint deadline);
+  boost::asio::awaitable<OperationResult> write_config(json::Value document, dcs::Version at);
+  void explain(OperationResult& failure, std::uint64_t since) const;
   std::uint64_t last_record() const noexcept;
   bool hands_over() const noexcept;
   TimePoint soon() const;

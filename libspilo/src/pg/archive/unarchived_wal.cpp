@@ -23,7 +23,7 @@ namespace {
 
 // If the command fails, runs it once more: the archive might have been unavailable only for a
 // moment.
-Async<Outcome> run_twice(Clock& clock, Command command, TimePoint limit) {
+Async<ProgramEnd> run_twice(Clock& clock, Command command, TimePoint limit) {
   for (bool again = true;; again = false) {
     const auto due = std::min(limit, clock.now() + 5min);
     auto outcome = co_await run_program(clock, command, due);
@@ -169,7 +169,7 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
   constexpr int refusals_max = 3;
   int refusals = 0;
   std::string refused_file;
-  Outcome refusal;
+  ProgramEnd refusal;
   // PostgreSQL uses relative paths, but some programs accept them only for the data directory.
   const bool kept = directory != places_.data_dir();
   const auto wal = kept ? directory + "/pg_wal/" : std::string("pg_wal/");

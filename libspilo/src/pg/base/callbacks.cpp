@@ -48,7 +48,7 @@ void Callbacks::run(const std::string& command_line,
         const auto hint = script_hint(command);
         log.warning("callback {} ended with {}{}{}",
                     action,
-                    Outcome(*status, {}).how(),
+                    ProgramEnd(*status, {}).how(),
                     hint.empty() ? "" : ": ",
                     hint);
       });

@@ -225,12 +225,12 @@ void hide_libpq_variables() {
     ::unsetenv(std::string(name_of(hidden[at])).c_str());
 }
 
-std::string Outcome::how() const {
+std::string ProgramEnd::how() const {
   if (WIFSIGNALED(status)) return fmt::format("signal {}", WTERMSIG(status));
   return fmt::format("exit status {}", WEXITSTATUS(status));
 }
 
-std::string Outcome::last_words() const {
+std::string ProgramEnd::last_words() const {
   std::string_view text = output;
   while (!text.empty() && std::strchr(" \t\r\n", text.back()) != nullptr) text.remove_suffix(1);
   constexpr std::size_t limit = 400;
@@ -322,11 +322,11 @@ asio::awaitable<bool> wait_for_end(Clock& clock, pid_t pid, TimePoint deadline) 
   co_return has_ended(fd);
 }
 
-Async<Outcome> run_program(Clock& clock,
-                           Command command,
-                           TimePoint deadline,
-                           std::function<void(std::string_view)> on_output,
-                           std::function<TimePoint(pid_t)> more_time) {
+Async<ProgramEnd> run_program(Clock& clock,
+                              Command command,
+                              TimePoint deadline,
+                              std::function<void(std::string_view)> on_output,
+                              std::function<TimePoint(pid_t)> more_time) {
   auto executor = co_await asio::this_coro::executor;
   co_await asio::this_coro::throw_if_cancelled(false);
   std::array<int, 2> ends{};
@@ -384,7 +384,7 @@ Async<Outcome> run_program(Clock& clock,
     kill_session(pid);
     reap_killed(pid);
     drain();
-    const Outcome so_far(0, kept.take());
+    const ProgramEnd so_far(0, kept.take());
     const auto what =
         fmt::format("{} was ended; its last words: {}", command.argv.at(0), so_far.last_words());
     if (!cancelled) co_return Error(errc::timed_out, what);
@@ -400,10 +400,12 @@ Async<Outcome> run_program(Clock& clock,
   const int status = *reaped;
   if (WIFEXITED(status) && status != 0)
     if (const auto hint = script_hint(command); !hint.empty()) kept.add(hint + "\n");
-  co_return Outcome(status, kept.take());
+  co_return ProgramEnd(status, kept.take());
 }
 
-Error script_failure(const Logger& log, const std::string& name, const Result<Outcome>& outcome) {
+Error script_failure(const Logger& log,
+                     const std::string& name,
+                     const Result<ProgramEnd>& outcome) {
   auto code = errc::command_failed;
   std::string what = name + " has not run to its end";
   std::string words;

@@ -52,10 +52,10 @@ class Command {
 void hide_libpq_variables();
 
 // How a program ended.
-class Outcome {
+class ProgramEnd {
  public:
-  Outcome() = default;
-  Outcome(int wait_status, std::string text) : status(wait_status), output(std::move(text)) {}
+  ProgramEnd() = default;
+  ProgramEnd(int wait_status, std::string text) : status(wait_status), output(std::move(text)) {}
   int status = 0;      // in the form of waitpid()
   std::string output;  // stdout and stderr together: the first and last 32 KiB
   bool ok() const noexcept { return status == 0; }
@@ -95,16 +95,16 @@ boost::asio::awaitable<bool> wait_for_end(Clock& clock, pid_t pid, TimePoint dea
 //   command_failed   the program could not be started
 //   timed_out        the deadline has passed; the text has the last output
 //   cancelled        the caller was cancelled
-// A program that ran and failed is not an Error: see Outcome.
-Async<Outcome> run_program(Clock& clock,
-                           Command command,
-                           TimePoint deadline,
-                           std::function<void(std::string_view)> on_output = {},
-                           std::function<TimePoint(pid_t)> more_time = {});
+// A program that ran and failed is not an Error: see ProgramEnd.
+Async<ProgramEnd> run_program(Clock& clock,
+                              Command command,
+                              TimePoint deadline,
+                              std::function<void(std::string_view)> on_output = {},
+                              std::function<TimePoint(pid_t)> more_time = {});
 
 // Logs why a configured command has failed, and returns an error without the command's words and
 // output. Both can contain secrets, and each client of the REST interface sees the errors of tasks.
-Error script_failure(const Logger& log, const std::string& name, const Result<Outcome>& outcome);
+Error script_failure(const Logger& log, const std::string& name, const Result<ProgramEnd>& outcome);
 
 // The time limit for a program that copies data from another server. The program may run as long as
 // it makes progress. Signs of progress are new output, used processor time, or a wait for our disk.

@@ -82,7 +82,7 @@ bool must_compare_first(const ha::Task& task,
 }
 
 // Whether the repair removes WAL that can have acknowledged commits, without an operator's request.
-// giving_way.cpp protects the commits that an external server lacks.
+// external_check.cpp protects the commits that an external server lacks.
 bool may_destroy_commits(const ha::Task& task,
                          const RejoinDecision& decision,
                          const DynamicConfig& config) {
@@ -194,7 +194,7 @@ Async<void> Rejoin::rejoin_stopped(ha::Task task, const NodeView* live, StreamPr
       Result<GiveWay> way = GiveWay::lags;
       GiveWayFacts histories = give_way_facts(*facts);
       if (facts->upstream_problem.empty())
-        way = co_await parts_.giving_way.decide(task.upstream, histories);
+        way = co_await parts_.external_check.decide(task.upstream, histories);
       // Clients can read from this server until an operator decides.
       if (way.has_error() && way.error().is(errc::conflict)) {
         const RejoinDecision kept{RejoinStep::keep, way.error().detail()};
@@ -351,8 +351,8 @@ Async<void> Rejoin::repair(ha::Task task,
     auto done = co_await rewinder_.rewind(task, &needs_copy);
     warn_of(log_, parts_.tls_files.put_back());
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin: pg_rewind");
-    if (done.has_error() && parts_.kept_files.can_undo()) {
-      const auto undone = co_await parts_.kept_files.put_back();
+    if (done.has_error() && parts_.rewind_undo.can_undo()) {
+      const auto undone = co_await parts_.rewind_undo.put_back();
       if (undone.has_error()) log_.error("{}", undone.error().text());
     }
     if (done.has_error()) {

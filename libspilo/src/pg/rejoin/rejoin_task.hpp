@@ -14,7 +14,7 @@
 #include "rejoin/rewinder.hpp"
 #include "rejoin/standby_report.hpp"
 #include "server/server_log.hpp"
-#include "site/giving_way.hpp"
+#include "site/external_check.hpp"
 #include "slots/slot_files.hpp"
 
 namespace spilo::pg {
@@ -56,12 +56,12 @@ class Rejoin : Part {
     TimelineMarks& marks;
     OtherServers& others;
     UpstreamLog& upstream_log;
-    KeptFiles& kept_files;
+    RewindUndo& rewind_undo;
     TlsFiles& tls_files;
     Copier& copier;
     SlotFiles& slot_files;
     OwnLog& own_log;
-    GivingWay& giving_way;
+    ExternalCheck& external_check;
     UnarchivedWal& unarchived_wal;
     ReplayWatch& replay;
     BlockedReplay& blocked_replay;
@@ -144,7 +144,7 @@ class Rejoin : Part {
   Tasks& tasks_;
   const Parts parts_;
   Rewinder rewinder_{context_,
-                     parts_.kept_files,
+                     parts_.rewind_undo,
                      parts_.others,
                      parts_.own_log,
                      parts_.upstream_log,

@@ -114,7 +114,7 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
   // An earlier agent might have kept copies of files before its own pg_rewind. Remove them now. If
   // they were put back later, they would undo the new pg_rewind.
   end_writers_of(places_.data_dir());
-  const auto cleared = co_await kept_files_.remove();
+  const auto cleared = co_await rewind_undo_.remove();
   if (cleared.has_error()) co_return cleared.error();
   bool kept = false;
   Lsn begin{};
@@ -122,7 +122,7 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
     const auto state = co_await others_.ask(upstream, answer_due(clock_, options_, 5s), false);
     if (state.has_error()) co_return state.error();
     begin = state->flush;
-    const auto done = co_await kept_files_.keep(std::move(*listed));
+    const auto done = co_await rewind_undo_.keep(std::move(*listed));
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "pg_rewind");
     kept = done.has_value() && *done;
   }
@@ -158,7 +158,7 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
     co_await upstream_log_.flush_needed(upstream);
     co_return unmarked;
   }
-  const auto removed = co_await kept_files_.remove();
+  const auto removed = co_await rewind_undo_.remove();
   warn_of(log_, removed);
   co_return unmarked;
 }

@@ -6,7 +6,7 @@
 
 #include "ha/task.hpp"
 #include "pg/part.hpp"
-#include "rejoin/kept_files.hpp"
+#include "rejoin/rewind_undo.hpp"
 #include "settings/configuration.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/own_log.hpp"
@@ -16,13 +16,13 @@ namespace spilo::pg {
 class Rewinder : Part {
  public:
   Rewinder(const Context& context,
-           KeptFiles& kept_files,
+           RewindUndo& rewind_undo,
            const OtherServers& others,
            const OwnLog& own_log,
            UpstreamLog& upstream_log,
            Configuration& configuration)
       : Part(context),
-        kept_files_(kept_files),
+        rewind_undo_(rewind_undo),
         others_(others),
         own_log_(own_log),
         upstream_log_(upstream_log),
@@ -45,7 +45,7 @@ class Rewinder : Part {
   // Why pg_rewind could leave a wrong outcome of a transaction. Empty: it can't. `dry_run`: its output.
   Async<std::string> why_hints_may_remain(std::string_view dry_run);
 
-  KeptFiles& kept_files_;
+  RewindUndo& rewind_undo_;
   const OtherServers& others_;
   const OwnLog& own_log_;
   UpstreamLog& upstream_log_;

@@ -199,7 +199,7 @@ Async<StandbyFate> Rejoin::give_way_while_running(const RunningStandby& standby)
     co_return Error(errc::unavailable, "rejoin: " + standby.facts.upstream_problem);
   GiveWayFacts histories = give_way_facts(standby.facts);
 
-  const auto way = co_await parts_.giving_way.decide(task.upstream, histories);
+  const auto way = co_await parts_.external_check.decide(task.upstream, histories);
   if (way.has_error()) co_return way.error();
   if (*way == GiveWay::same)
     co_return Error(errc::conflict, decide_give_way(histories, task.upstream.name.str()).why);

@@ -132,7 +132,7 @@ std::string ServerLog::words() const {
     if (const auto collected = collected_words(); !collected.empty()) return collected;
   if (silent) return "nothing in " + path();
   if (!own.empty()) return own;
-  const Outcome words(0, messages);
+  const ProgramEnd words(0, messages);
   return words.last_words();
 }
 

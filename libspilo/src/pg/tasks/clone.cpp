@@ -197,7 +197,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     started = co_await start_server(false, after, task.timeout);
   if (started.has_error())
     co_return started.error().in("the copy is complete, but it does not start");
-  co_return co_await kept_files.remove();  // those of the data directory that was replaced
+  co_return co_await rewind_undo.remove();  // those of the data directory that was replaced
 }
 
 }  // namespace spilo::pg

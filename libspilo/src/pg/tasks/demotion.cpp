@@ -60,7 +60,7 @@ Async<void> PgController::Impl::stop(ha::Task task) {
     if (chosen.has_error()) co_return chosen.error().in("PostgreSQL was not stopped");
     task.upstream.conn_url = chosen->conn_url;
   }
-  const auto before = co_await giving_way.ask(task.upstream);
+  const auto before = co_await external_check.ask(task.upstream);
   if (before.has_error()) co_return before.error().in("PostgreSQL was not stopped");
   if (*before != GiveWay::stands_by) {
     task.upstream.may_take_over = false;
@@ -69,7 +69,7 @@ Async<void> PgController::Impl::stop(ha::Task task) {
   }
   const auto stopped = co_await stop_in_order(task);
   if (stopped.has_error()) co_return stopped.error();
-  const auto after = co_await giving_way.ask(task.upstream);
+  const auto after = co_await external_check.ask(task.upstream);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
   demotion_called_off = after.has_error();
   if (after.has_error())

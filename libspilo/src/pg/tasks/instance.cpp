@@ -245,7 +245,7 @@ Async<void> PgController::Impl::wait_until_ready(TimePoint deadline, bool only_r
       const auto control = read_control_file(options.data_dir);
       if (!bootstrapping && control.has_value() && wal_was_reset(*control))
         co_return Error(errc::command_failed, reset_wal_advice);
-      const Outcome ended(postmaster.exit_status(), {});
+      const ProgramEnd ended(postmaster.exit_status(), {});
       co_return Error(errc::command_failed,
                       fmt::format("PostgreSQL ended with {} while it was starting; it said: {}",
                                   ended.how(),

@@ -389,7 +389,7 @@ Async<void> PgController::Impl::wait_until_recovered() {
           errc::command_failed,
           fmt::format("PostgreSQL ended with {} while it recovered the restored cluster; "
                       "it said: {}",
-                      Outcome(postmaster.exit_status(), {}).how(),
+                      ProgramEnd(postmaster.exit_status(), {}).how(),
                       server_log.words()));
     // After a mount or a move, the server runs on in a directory that data_dir no longer shows.
     if (tagged_identity(options.data_dir) != files)

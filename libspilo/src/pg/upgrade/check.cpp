@@ -350,7 +350,7 @@ class Examination {
     restore.arg("--no-psqlrc").arg("--quiet").arg("--output=/dev/null").arg("--file=" + file);
     restore.arg("--dbname=" + server.sessions().conninfo());
 
-    std::string said;  // Outcome::output lacks the middle of a long text
+    std::string said;  // ProgramEnd::output lacks the middle of a long text
     const std::function<void(std::string_view)> hear = [&said](auto piece) { said += piece; };
     const auto limit = work_.clock.now() + std::chrono::hours(24);
     auto outcome = co_await server.run(dump);

@@ -92,7 +92,7 @@ std::string refusal_in(const std::string& log, const std::string& root) {
                          text.starts_with("database system ") || text.ends_with("contains errors");
     if (!routine) out += (out.empty() ? "" : "; ") + text;
   }
-  return out.empty() ? Outcome(0, log).last_words() : out;
+  return out.empty() ? ProgramEnd(0, log).last_words() : out;
 }
 
 }  // namespace spilo::pg

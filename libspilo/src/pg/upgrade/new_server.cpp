@@ -141,7 +141,7 @@ Command NewServer::pg_upgrade() const {
   return command;
 }
 
-Async<Outcome> NewServer::run(Command command) const {
+Async<ProgramEnd> NewServer::run(Command command) const {
   const bool cancelled = co_await is_cancelled();
   if (cancelled) co_return Error(errc::cancelled);
 
@@ -151,7 +151,7 @@ Async<Outcome> NewServer::run(Command command) const {
                   fmt::format("{} has failed: {}", command.argv[0], outcome->last_words()));
 }
 
-Async<Outcome> NewServer::run_pg_upgrade(Command command) {
+Async<ProgramEnd> NewServer::run_pg_upgrade(Command command) {
   const bool cancelled = co_await is_cancelled();
   if (cancelled) co_return Error(errc::cancelled);
 

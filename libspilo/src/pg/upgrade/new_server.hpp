@@ -44,9 +44,9 @@ class NewServer {
   // pg_upgrade from the data directory to this cluster. Call configure() before it runs.
   Command pg_upgrade() const;
   // Runs a program to its end. If it fails, the error has its last words.
-  Async<Outcome> run(Command command) const;
+  Async<ProgramEnd> run(Command command) const;
   // Like run(), but the error has the findings that pg_upgrade has written to files.
-  Async<Outcome> run_pg_upgrade(Command command);
+  Async<ProgramEnd> run_pg_upgrade(Command command);
   // The warnings of the last pg_upgrade, whether it has failed or not.
   const std::vector<std::string>& warnings() const noexcept { return warnings_; }
 

@@ -37,9 +37,9 @@ Command OwnLog::wal_dump(const ControlData& control, LogPosition start, Lsn end)
   return command;
 }
 
-Async<Outcome> OwnLog::read_wal(Command command,
-                                Duration limit,
-                                std::function<void(std::string_view)> on_output) const {
+Async<ProgramEnd> OwnLog::read_wal(Command command,
+                                   Duration limit,
+                                   std::function<void(std::string_view)> on_output) const {
   auto outcome = co_await run_program(clock_, command, clock_.now() + limit, on_output);
   if (outcome.has_error() || outcome->ok()) co_return outcome;
   // pg_waldump buffers the records, so its error message can be followed by records.

@@ -62,9 +62,9 @@ class OwnLog : Part {
                                Lsn end,
                                std::vector<std::string> types) const;
   // Runs a call of pg_waldump that should find all its WAL. Logs a failure, which can cause a full copy.
-  Async<Outcome> read_wal(Command command,
-                          Duration limit,
-                          std::function<void(std::string_view)> on_output = {}) const;
+  Async<ProgramEnd> read_wal(Command command,
+                             Duration limit,
+                             std::function<void(std::string_view)> on_output = {}) const;
   // A call of pg_waldump. Without `end`, it reads to the end of the timeline's WAL.
   Command wal_dump(const ControlData& control, LogPosition start, Lsn end = {}) const;
 };

@@ -1,4 +1,4 @@
-#include "site/giving_way.hpp"
+#include "site/external_check.hpp"
 
 #include <fmt/format.h>
 
@@ -26,7 +26,8 @@ GiveWayFacts add_outside(WalExtent own, const UpstreamState& outside) {
 
 }  // namespace
 
-Async<std::optional<Divergence>> GivingWay::begun_twice(ha::Upstream upstream, GiveWayFacts facts) {
+Async<std::optional<Divergence>> ExternalCheck::begun_twice(ha::Upstream upstream,
+                                                            GiveWayFacts facts) {
   std::optional<Divergence> out;
   auto parted =
       find_divergence(facts.timeline, facts.history, facts.outside_timeline, facts.outside_history);
@@ -53,7 +54,7 @@ Async<std::optional<Divergence>> GivingWay::begun_twice(ha::Upstream upstream, G
   co_return out;
 }
 
-Async<GiveWay> GivingWay::decide(ha::Upstream upstream, GiveWayFacts facts) {
+Async<GiveWay> ExternalCheck::decide(ha::Upstream upstream, GiveWayFacts facts) {
   const auto name = upstream.name.str();
   const auto twice = co_await begun_twice(upstream, facts);
   if (twice.has_error()) co_return twice.error();
@@ -101,7 +102,7 @@ Async<GiveWay> GivingWay::decide(ha::Upstream upstream, GiveWayFacts facts) {
 
 // A member of this cluster streams through a slot that has the member's name. The leader of another
 // site streams through a slot from its configuration, and its default application_name contains a slash.
-Async<bool> GivingWay::is_member(ha::Upstream upstream) {
+Async<bool> ExternalCheck::is_member(ha::Upstream upstream) {
   const auto scope = co_await others_.setting_of(upstream, "cluster_name");
   const auto slot = co_await others_.setting_of(upstream, "primary_slot_name");
   if (scope.has_error()) co_return scope.error();
@@ -113,7 +114,7 @@ Async<bool> GivingWay::is_member(ha::Upstream upstream) {
       codec::slot_name(NodeName(*reader)) == *slot;
 }
 
-Async<GiveWay> GivingWay::ask(ha::Upstream upstream) {
+Async<GiveWay> ExternalCheck::ask(ha::Upstream upstream) {
   const auto deadline = answer_due(clock_, options_, 5s);
   const auto name = upstream.name.str();
   for (;;) {

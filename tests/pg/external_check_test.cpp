@@ -1,6 +1,6 @@
 // Tests the check whether our cluster may become the standby of an external server. If the check
 // allows it wrongly, commits are lost.
-#include "pg/site/giving_way.hpp"
+#include "pg/site/external_check.hpp"
 
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/ip/tcp.hpp>
@@ -17,7 +17,7 @@ using namespace std::chrono_literals;
 
 struct OurSite : Parts {
   using Parts::Parts;
-  pg::GivingWay giving_way{context, own_log, others, upstream_log};
+  pg::ExternalCheck external_check{context, own_log, others, upstream_log};
 };
 
 }  // namespace
@@ -35,7 +35,7 @@ TEST_CASE("giving way to an external server") {
   REQUIRE_OK(run(bench.io, site.programs.look()));
   auto upstream = outside.as_upstream();
   upstream.remote = true;
-  const auto ask = [&] { return run(bench.io, site.giving_way.ask(upstream)); };
+  const auto ask = [&] { return run(bench.io, site.external_check.ask(upstream)); };
   const auto refusal = [&] {
     const auto answer = ask();
     return answer.has_error() ? answer.error().text() : "none";
@@ -57,7 +57,7 @@ TEST_CASE("giving way to an external server") {
   std::optional<Result<pg::GiveWay>> answer;
   boost::asio::co_spawn(
       bench.io,
-      site.giving_way.ask(upstream),
+      site.external_check.ask(upstream),
       [&](const std::exception_ptr&, const Result<pg::GiveWay>& given) { answer = given; });
   CHECK_FALSE(run_until(bench.io, [&] { return answer.has_value(); }, 200ms));
   REQUIRE(::kill(receiver, SIGCONT) == 0);
@@ -122,7 +122,7 @@ TEST_CASE("a primary does not give way to a standby that has more WAL on the sam
   REQUIRE_OK(run(bench.io, site.programs.look()));
   auto upstream = outside.as_upstream();
   upstream.remote = upstream.may_take_over = true;
-  const auto answer = run(bench.io, site.giving_way.ask(upstream));
+  const auto answer = run(bench.io, site.external_check.ask(upstream));
   REQUIRE(answer.has_error());
   CHECK(answer.error().is(errc::conflict));
   CHECK(answer.error().text().find("has written only up to") != std::string::npos);
@@ -150,12 +150,12 @@ TEST_CASE("a restored primary does not give way if the other site has removed th
   REQUIRE_OK(run(bench.io, site.programs.look()));
   auto upstream = outside.as_upstream();
   upstream.remote = true;
-  const auto refused = run(bench.io, site.giving_way.ask(upstream));
+  const auto refused = run(bench.io, site.external_check.ask(upstream));
   REQUIRE(refused.has_error());
   CHECK(refused.error().is(errc::conflict));
   CHECK(refused.error().text().find("--discard 1@0/0") != std::string::npos);
   upstream.discard = "1@0/0";
-  const auto accepted = run(bench.io, site.giving_way.ask(upstream));
+  const auto accepted = run(bench.io, site.external_check.ask(upstream));
   REQUIRE_OK(accepted);
   CHECK(*accepted == pg::GiveWay::parted);
 }
@@ -342,7 +342,7 @@ TEST_CASE("a site keeps its data if the external server may lack WAL from before
   facts.outside_flush = facts.history.back().end;
   auto upstream = other.as_upstream();
   upstream.remote = true;
-  const auto with_proof = run(bench.io, site.giving_way.decide(upstream, facts));
+  const auto with_proof = run(bench.io, site.external_check.decide(upstream, facts));
   REQUIRE_OK(with_proof);
   CHECK(*with_proof == pg::GiveWay::parted);
   SUBCASE("its WAL ends earlier") {
@@ -356,7 +356,7 @@ TEST_CASE("a site keeps its data if the external server may lack WAL from before
     const auto name = other.value("SELECT pg_walfile_name('" + last_byte + "')");
     REQUIRE(std::filesystem::remove(other.options.data_dir + "/pg_wal/" + name));
   }
-  const auto way = run(bench.io, site.giving_way.decide(upstream, facts));
+  const auto way = run(bench.io, site.external_check.decide(upstream, facts));
   REQUIRE(way.has_error());
   CHECK(way.error().is(errc::conflict));
   CHECK(way.error().detail().find("restored from a backup") != std::string::npos);

@@ -12,12 +12,12 @@
 
 namespace spilo::pg {
 
-class GivingWay : Part {
+class ExternalCheck : Part {
  public:
-  GivingWay(const Context& context,
-            OwnLog& own_log,
-            const OtherServers& others,
-            UpstreamLog& upstream_log)
+  ExternalCheck(const Context& context,
+                OwnLog& own_log,
+                const OtherServers& others,
+                UpstreamLog& upstream_log)
       : Part(context), own_log_(own_log), others_(others), upstream_log_(upstream_log) {}
 
   // Returns how this cluster can follow the external server. If the result is `stands_by` or

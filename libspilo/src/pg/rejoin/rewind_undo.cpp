@@ -1,4 +1,4 @@
-#include "rejoin/kept_files.hpp"
+#include "rejoin/rewind_undo.hpp"
 
 #include <fmt/format.h>
 #include <sys/stat.h>
@@ -74,7 +74,7 @@ Async<void> run_copies(Clock& clock,
 // The kept files must not be put back into other data, for example into a backup that a person has
 // restored meanwhile. So the mark in kept_dir identifies the data directory that the files belong
 // to.
-bool KeptFiles::can_undo() const {
+bool RewindUndo::can_undo() const {
   const auto mark = read_file(places_.kept_dir() + complete);
   return mark.has_value() && !mark->empty() && *mark == identity_of(places_.data_dir()) &&
          data_.mixed_files();
@@ -82,7 +82,7 @@ bool KeptFiles::can_undo() const {
 
 // First removes the mark which says that the kept files are complete. So an interrupted removal
 // does not leave files that look complete.
-Async<void> KeptFiles::remove() {
+Async<void> RewindUndo::remove() {
   if (!is_agents_kept_dir(places_.kept_dir())) co_return Result<void>{};
 
   const auto mark = places_.kept_dir() + complete;
@@ -98,7 +98,7 @@ Async<void> KeptFiles::remove() {
   co_return removed;
 }
 
-Async<bool> KeptFiles::keep(std::string listed) {
+Async<bool> RewindUndo::keep(std::string listed) {
   const auto refuse = [this](std::string_view why) {
     log_.warning(
         "pg_rewind changes files of which no copy is kept, so this server's data are useless if "
@@ -163,7 +163,7 @@ Async<bool> KeptFiles::keep(std::string listed) {
   co_return refuse(kept.error().text());
 }
 
-Async<void> KeptFiles::put_back() {
+Async<void> RewindUndo::put_back() {
   say_("taking back what an interrupted pg_rewind has changed");
   end_writers_of(places_.data_dir());
   const auto done = co_await run_copies(clock_, places_, &KeptCopies::put_back);

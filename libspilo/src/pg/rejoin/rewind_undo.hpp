@@ -10,14 +10,14 @@
 
 namespace spilo::pg {
 
-class KeptFiles {
+class RewindUndo {
  public:
   // `say` is called with the progress of long steps.
-  KeptFiles(const Places& places,
-            DataDirectory& data,
-            Clock& clock,
-            Logger log,
-            std::function<void(std::string)> say)
+  RewindUndo(const Places& places,
+             DataDirectory& data,
+             Clock& clock,
+             Logger log,
+             std::function<void(std::string)> say)
       : places_(places), data_(data), clock_(clock), log_(std::move(log)), say_(std::move(say)) {}
 
   // Copies the files before pg_rewind changes them. `listed`: the output of a dry run of pg_rewind.
