@@ -32,7 +32,7 @@ enum class errc {
 const boost::system::error_category& spilo_category() noexcept;
 boost::system::error_code make_error_code(errc code) noexcept;
 
-// How a connection has failed, for callers to which the kind of the error says too little.
+// How a connection or a write has failed, for callers to which the kind of the error says too little.
 enum class Symptom {
   unknown,
   connection_refused,  // no program listens at the address
@@ -40,6 +40,7 @@ enum class Symptom {
   handshake_ended,     // the peer closed the connection during the TLS handshake
   connection_lost,     // the connection ended before the answer was complete
   tls_failed,          // the peer's certificate is not trusted, or the peer does not speak our TLS
+  disk_full,           // a file system has no room for the write
 };
 
 enum class Reason;  // spilo/expected.hpp

@@ -244,6 +244,11 @@ std::string ProgramEnd::last_words() const {
   return out.empty() ? "(it said nothing)" : out;
 }
 
+// An exit status does not tell the cause, so only the program's output can show a full disk.
+Symptom ProgramEnd::symptom() const {
+  return last_words().contains(std::strerror(ENOSPC)) ? Symptom::disk_full : Symptom::unknown;
+}
+
 Result<pid_t> start_program(const Command& command, int output, int lock) {
   Spawn order{.argv = command.argv,
               .environment = environment_of(command),
@@ -387,8 +392,8 @@ Async<ProgramEnd> run_program(Clock& clock,
     const ProgramEnd so_far(0, kept.take());
     const auto what =
         fmt::format("{} was ended; its last words: {}", command.argv.at(0), so_far.last_words());
-    if (!cancelled) co_return Error(errc::timed_out, what);
-    co_return Error(errc::cancelled, what);
+    if (!cancelled) co_return Error(errc::timed_out, what, so_far.symptom());
+    co_return Error(errc::cancelled, what, so_far.symptom());
   }
   // Kill the processes that the program has left in its session: they might still write to files
   // that the next step reads. Do this before waitpid() frees the program's process id. After that,
@@ -419,9 +424,10 @@ Error script_failure(const Logger& log,
   }
   log.warning("{}: {}", what, words);
 
-  // This reason is harmless, and it keeps the next copy from filling the disk again.
-  if (const std::string full = std::strerror(ENOSPC); words.contains(full)) what += ": " + full;
-  return Error(code, what + "; the agent's log has the details");
+  const auto symptom = outcome.has_value() ? outcome->symptom() : outcome.error().symptom();
+  // This reason has no secret.
+  if (symptom == Symptom::disk_full) what += fmt::format(": {}", std::strerror(ENOSPC));
+  return Error(code, what + "; the agent's log has the details", symptom);
 }
 
 Patience::Patience(Clock& clock, Duration first, Duration next, Duration limit)

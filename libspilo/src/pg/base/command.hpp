@@ -61,6 +61,7 @@ class ProgramEnd {
   bool ok() const noexcept { return status == 0; }
   std::string how() const;         // "exit status 1", "signal 9"
   std::string last_words() const;  // the last non-empty lines of the output, at most 400 bytes
+  Symptom symptom() const;         // that these lines report
 };
 
 // Starts a program in a session of its own. Its stdin is /dev/null, its signal dispositions and

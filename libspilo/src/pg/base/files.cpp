@@ -19,7 +19,8 @@ namespace spilo::pg {
 
 Error file_error(std::string_view what, const std::string& path) {
   const auto code = errno == ENOENT ? errc::not_found : errc::command_failed;
-  return Error(code, fmt::format("{} {}: {}", what, path, std::strerror(errno)));
+  const auto symptom = errno == ENOSPC ? Symptom::disk_full : Symptom::unknown;
+  return Error(code, fmt::format("{} {}: {}", what, path, std::strerror(errno)), symptom);
 }
 
 std::vector<std::string> names_in(const std::string& directory) {

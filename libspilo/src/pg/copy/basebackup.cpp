@@ -211,7 +211,8 @@ Async<void> Copier::basebackup(ha::Upstream upstream) {
                               upstream.name.str(),
                               outcome->how(),
                               outcome->last_words(),
-                              cure));
+                              cure),
+                  outcome->symptom());
 }
 
 }  // namespace spilo::pg

@@ -156,7 +156,8 @@ Async<void> Copier::run(DirectoryMethod method,
   if (flushed.has_error()) co_return flushed.error().in("sync " + directory);
   if (!flushed->ok())
     co_return Error(errc::command_failed,
-                    fmt::format("sync {}: {}", directory, flushed->last_words()));
+                    fmt::format("sync {}: {}", directory, flushed->last_words()),
+                    flushed->symptom());
   co_return Result<void>{};
 }
 
@@ -324,7 +325,8 @@ Async<void> Copier::move_wal_to_volume(std::string directory) {
   const auto moved = co_await run_program(clock_, move, clock_.now() + 6h);
   const auto what = "move the WAL of the copy to " + place.path;
   if (moved.has_error()) co_return moved.error().in(what);
-  if (!moved->ok()) co_return Error(errc::command_failed, what + ": " + moved->last_words());
+  if (!moved->ok())
+    co_return Error(errc::command_failed, what + ": " + moved->last_words(), moved->symptom());
   co_return write_link(wal, place.path);
 }
 

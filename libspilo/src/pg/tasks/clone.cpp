@@ -2,8 +2,7 @@
 #include <sys/statvfs.h>
 
 #include <algorithm>
-#include <cerrno>
-#include <cstring>
+#include <cstdlib>
 #include <utility>
 
 #include "base/files.hpp"
@@ -171,7 +170,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
   auto copied = co_await copier.copy(task.upstream, std::move(*methods));
   // The old data stay in use, and their certificates may be renewed before the next start.
   if (copied.has_error()) warn_of(log, tls_files.put_back());
-  copy_filled_disk = copied.has_error() && copied.error().text().contains(std::strerror(ENOSPC));
+  copy_filled_disk = copied.has_error() && copied.error().symptom() == Symptom::disk_full;
 
   const auto source = task.upstream.name.empty() ? "a backup" : task.upstream.name.str();
   if (copied.has_error()) co_return copied.error().in("copy from " + source);
