@@ -319,7 +319,8 @@ Result<std::vector<NewFile>> Configuration::files_for(
   auto used = settings_;
   add_consumer_parameters(used, included);
   // Complete settings include no file, so they can lack the user's names.
-  const bool waits_first = first_wait_ && (!has_own_names_ || used.complete);
+  const bool waits_first = first_wait_ == FirstWait::any_standby ||
+                           (first_wait_ == FirstWait::own_names && used.complete);
   if (waits_first) put_sync_names(used, sync_names_);
   if (keeps_recovery_conf_) used.recovery.clear();
   for (auto& [name, value] : used.recovery)
@@ -584,21 +585,25 @@ std::string Configuration::own_sync_names() const {
 void Configuration::use_sync_names(SyncNames names) {
   sync_names_known_ = true;
   sync_names_ = std::move(names);
-  first_wait_ = false;
+  end_first_wait();
   place_sync_names();
 }
 
 void Configuration::use_first_sync_names(SyncNames names) {
-  const bool waits = names.count > 0 && !dynamic_.synchronous_mode;
-  // Look only once: the wait removes an empty value, which may have overridden older names.
-  if (waits && !first_wait_) has_own_names_ = !own_sync_names().empty();
+  auto wait = first_wait_;
+  if (names.count <= 0 || dynamic_.synchronous_mode) {
+    wait = FirstWait::none;
+  } else if (wait == FirstWait::none || wait == FirstWait::perhaps_begun) {
+    // Look only once: the wait removes an empty value, which may have overridden older names.
+    wait = own_sync_names().empty() ? FirstWait::any_standby : FirstWait::own_names;
+  }
   use_sync_names(std::move(names));
-  first_wait_ = waits;
+  first_wait_ = wait;
 }
 
 void Configuration::adopt_sync_names(SyncNames names) {
   // The earlier agent may have created this cluster, and ended before the store recorded it.
-  if (store_lacks_config_ && to_text(names) == to_text(SyncNames{.count = 1}))
+  if (first_wait_ == FirstWait::perhaps_begun && to_text(names) == to_text(SyncNames{.count = 1}))
     use_first_sync_names(std::move(names));
   else
     use_sync_names(std::move(names));

@@ -43,8 +43,10 @@ class Configuration : Part {
   // For the start of a primary. A new cluster can get its synchronous mode only with its stored
   // configuration. So until end_first_wait(), the names apply in each mode, unless the user has others.
   void use_first_sync_names(SyncNames names);
-  void end_first_wait() noexcept { first_wait_ = store_lacks_config_ = false; }
-  void note_missing_config() noexcept { store_lacks_config_ = true; }
+  void end_first_wait() noexcept { first_wait_ = FirstWait::none; }
+  void note_missing_config() noexcept {
+    if (!sync_names_known_) first_wait_ = FirstWait::perhaps_begun;
+  }
   // Keeps the standbys that an earlier agent has set for the running primary.
   void adopt_sync_names(SyncNames names);
   // Call this when synchronous mode is switched off. From then on commits wait for no standby,
@@ -135,6 +137,14 @@ class Configuration : Part {
   void put_back_files() const;
 
  private:
+  // Whether commits of a new cluster wait for a standby before the cluster has a synchronous mode.
+  enum class FirstWait {
+    none,
+    perhaps_begun,  // by an earlier agent; the running server's names will tell
+    own_names,      // the user's own synchronous_standby_names replaces the wait
+    any_standby,
+  };
+
   void place_sync_names();
   std::string own_sync_names() const;
   bool sets_awaited_slots() const;
@@ -164,9 +174,7 @@ class Configuration : Part {
   std::string last_site_command_;           // see regain_site_restore_command()
   SyncNames sync_names_;
   bool sync_names_known_ = false;
-  bool first_wait_ = false;
-  bool has_own_names_ = false;  // when the first wait began
-  bool store_lacks_config_ = false;
+  FirstWait first_wait_ = FirstWait::none;
   int server_version_ = 0;  // of the server that reads the files next; 0: unknown
   bool planned_ = false;
   bool keeps_recovery_conf_ = false;
