@@ -3,8 +3,13 @@
 
 A hand-over lasts from the end of one job to the start of the next. The tools take turns. The exit
 status is 1 if a median is more than 1.2 times that of etcdctl. JOB_SECONDS is 0.1 by default.
+
+The floor of `spiloctl lock` is two writes through etcd's JSON gateway, and the end and start of a job.
+One process measures it without a lock, a watch or a keeper.
 """
 
+import http.client
+import json
 import os
 import socket
 import statistics
@@ -41,6 +46,27 @@ def await_watchers(address: str, least: int) -> None:
     sys.exit(f"etcd has not got {least} watchers")
 
 
+def job(times: Path) -> list[str]:
+    return ["bash", "-c", JOB, str(times), os.environ.get("JOB_SECONDS", "0.1")]
+
+
+def gaps(times: Path) -> list[float]:
+    stamps = [float(line) for line in times.read_text().split()]
+    return [1000 * (start - end) for end, start in zip(stamps[1::2], stamps[2::2])]
+
+
+def floors(count: int, address: str, times: Path) -> list[float]:
+    times.write_text("")
+    gateway = http.client.HTTPConnection(address)
+    for _ in range(count):
+        subprocess.run(job(times), env=ENVIRONMENT, check=True)
+        for path in ("deleterange", "put"):
+            gateway.request("POST", f"/v3/kv/{path}", json.dumps({"key": "Zmxvb3I="}).encode())
+            if not json.load(gateway.getresponse()).get("header"):
+                sys.exit("etcd has refused a write")
+    return gaps(times)
+
+
 def hand_overs(lock: list[str], contenders: int, address: str, times: Path) -> list[float]:
     """A first holder keeps the lock until all contenders wait, so that no start disturbs a job."""
     times.write_text("")
@@ -52,8 +78,7 @@ def hand_overs(lock: list[str], contenders: int, address: str, times: Path) -> l
         env=ENVIRONMENT,
     )
     assert gate.stdout and gate.stdout.readline()
-    job = ["bash", "-c", JOB, str(times), os.environ.get("JOB_SECONDS", "0.1")]
-    others = [subprocess.Popen([*lock, *job], env=ENVIRONMENT) for _ in range(contenders)]
+    others = [subprocess.Popen([*lock, *job(times)], env=ENVIRONMENT) for _ in range(contenders)]
     try:
         await_watchers(address, contenders)
         closed.unlink()
@@ -62,9 +87,7 @@ def hand_overs(lock: list[str], contenders: int, address: str, times: Path) -> l
     finally:
         for one in (gate, *others):
             one.kill()
-
-    stamps = [float(line) for line in times.read_text().split()]
-    return [1000 * (start - end) for end, start in zip(stamps[1::2], stamps[2::2])]
+    return gaps(times)
 
 
 def compare(spiloctl: str, sizes: list[int], address: str, work: Path) -> bool:
@@ -75,11 +98,16 @@ def compare(spiloctl: str, sizes: list[int], address: str, work: Path) -> bool:
     met = True
     for size in sizes:
         spans: dict[str, list[float]] = {name: [] for name in tools}
+        floor: list[float] = []
         while len(spans["etcdctl"]) < HANDOVERS:
             for name, lock in tools.items():
                 spans[name] += hand_overs(lock, size, address, work / "times")
+            floor += floors(min(size, 30), address, work / "times")
         ours, theirs = (statistics.median(spans[name]) for name in tools)
-        print(f"{size} contenders: {ours:.1f} ms, etcdctl {theirs:.1f} ms, {ours / theirs:.2f}")
+        print(
+            f"{size} contenders: {ours:.1f} ms, etcdctl {theirs:.1f} ms, {ours / theirs:.2f};",
+            f"floor {statistics.median(floor) / theirs:.2f}",
+        )
         met = met and ours <= 1.2 * theirs
     return met
 

@@ -141,6 +141,27 @@ part_order() {
   check "no two jobs have run at once" test ! -e "$WORK/overlaps"
 }
 
+# The processes of a waiter's job exist before the grant.
+part_prepared() {
+  local keeper
+  begin first 600
+  need "the first job runs" soon runs first
+  begin orphan 600
+  need "a waiter" soon waits orphan
+  need "has a keeper" eval 'keeper=$(pgrep -P "${HOLDER[orphan]}")'
+  kill -KILL "${HOLDER[orphan]}"
+  check "the waiter dies" has_ended orphan 137
+  check "its keeper ends" soon gone "$keeper"
+
+  begin bereft 600
+  need "another waiter" soon waits bereft
+  kill -KILL "$(pgrep -P "${HOLDER[bereft]}")"
+  check "the first job ends" stop first
+  check "a waiter without its keeper reports that" has_ended bereft 125
+  check "and releases the lock" ends_with 0 lock --no-wait demo -- true
+  check "neither job has run" test ! -e "$WORK/orphan.child" -a ! -e "$WORK/bereft.child"
+}
+
 part_root() {
   [ "$(id -u)" = 0 ] || return 0
   check "root takes a lock in a new store" \

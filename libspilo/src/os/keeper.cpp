@@ -6,6 +6,7 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <poll.h>
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -32,6 +33,8 @@ struct KeeperPage {
   std::atomic<TimePoint> deadline;
   std::atomic<Duration> notice;
   std::atomic<std::uint64_t> signals;  // bit N: send the signal N to the command's processes
+  char late_variable[128];             // "NAME=value"
+  std::atomic<bool> released;
   // Set by the keeper.
   std::atomic<pid_t> program;
   std::atomic<int> status;
@@ -47,7 +50,8 @@ using namespace std::chrono_literals;
 
 class KeeperProcess {
  public:
-  explicit KeeperProcess(KeeperPage& page) : page_(page) {}
+  // `gate` is the reading end of Keeper::gate_, or negative.
+  KeeperProcess(KeeperPage& page, int gate) : page_(page), gate_(gate) {}
 
   // Runs in the child of fork(), with all signals blocked.
   [[noreturn]] void run(char* const* words, char* const* environment, int lock, int end_pipe) {
@@ -117,20 +121,35 @@ class KeeperProcess {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (::getppid() != keeper) ::_exit(127);
     page_.program = ::getpid();
-    reset_signals();
+    reset_handlers();
+    if (gate_ >= 0 && !await_release()) ::_exit(127);
+
+    sigset_t none;
+    ::sigemptyset(&none);
+    ::sigprocmask(SIG_SETMASK, &none, nullptr);
     ::execvpe(words[0], words, environment);
     page_.start_error = errno;
     ::_exit(127);
   }
 
+  // The gate also closes when the owner ends.
+  bool await_release() {
+    char none = 0;
+    if (::read(gate_, &none, 1) != 0 || !page_.released) {
+      page_.start_error = ECANCELED;
+      return false;
+    }
+
+    const TimePoint due = page_.deadline;
+    if (due == TimePoint{} || now() < due - page_.notice.load()) return true;
+    page_.expired = true;
+    return false;
+  }
+
   // An ignored signal stays ignored, as after nohup. Only SIGPIPE is ignored for the owner's own sake.
-  static void reset_signals() {
+  static void reset_handlers() {
     for (int number = 1; number < NSIG; ++number)
       if (::signal(number, SIG_DFL) == SIG_IGN && number != SIGPIPE) ::signal(number, SIG_IGN);
-
-    sigset_t none;
-    ::sigemptyset(&none);
-    ::sigprocmask(SIG_SETMASK, &none, nullptr);
   }
 
   // Collects the children that have ended. False: no descendant is left.
@@ -181,6 +200,7 @@ class KeeperProcess {
   }
 
   KeeperPage& page_;
+  int gate_;
   pid_t owner_ = ::getpid();
   pid_t program_ = 0;
   bool program_ended_ = false;
@@ -199,6 +219,15 @@ void inherit_variables(std::vector<std::string>& variables) {
   }
 }
 
+void set_late_variable(KeeperPage& page, const std::string& text) {
+  page.late_variable[text.copy(page.late_variable, sizeof page.late_variable - 1)] = '\0';
+}
+
+void close_all(std::initializer_list<int> descriptors) {
+  for (const int one : descriptors)
+    if (one >= 0) ::close(one);
+}
+
 Error no_keeper(int reason) {
   return Error(errc::command_failed,
                fmt::format("the keeper process can't be started: {}", std::strerror(reason)));
@@ -214,6 +243,11 @@ Keeper::Keeper() {
 }
 
 Keeper::~Keeper() {
+  if (gate_ >= 0) {
+    ::close(gate_);
+    hold_until(TimePoint{});  // the waiting processes may have been stopped
+    ::waitpid(keeper_, nullptr, 0);
+  }
   ::munmap(page_, sizeof(KeeperPage));
 }
 
@@ -235,34 +269,63 @@ Result<int> Keeper::start(Command command) {
   if (runs()) return Error(errc::conflict, "the command still runs");
   page_->signals = 0;
   page_->program = page_->status = page_->start_error = 0;
-  page_->expired = page_->finished = false;
+  page_->expired = page_->finished = page_->released = false;
 
+  const bool waits = !command.late_variable.empty();
+  if (waits) command.variables.insert(command.variables.begin(), command.late_variable + '=');
   inherit_variables(command.variables);
   const auto words = null_terminated(command.words);
-  const auto environment = null_terminated(command.variables);
-  KeeperProcess process(*page_);
-  int ends[2] = {};
-  if (::pipe2(ends, O_CLOEXEC) != 0) return no_keeper(errno);
+  auto environment = null_terminated(command.variables);
+  if (waits) {
+    set_late_variable(*page_, command.variables.front());
+    environment.front() = page_->late_variable;
+  }
 
+  int ends[2] = {};
+  int gate[2] = {-1, -1};
+  if (::pipe2(ends, O_CLOEXEC) != 0) return no_keeper(errno);
+  if (waits && ::pipe2(gate, O_CLOEXEC) != 0) {
+    const int reason = errno;
+    close_all({ends[0], ends[1]});
+    return no_keeper(reason);
+  }
+
+  KeeperProcess process(*page_, gate[0]);
   sigset_t every;
   sigset_t before;
   ::sigfillset(&every);
   ::pthread_sigmask(SIG_SETMASK, &every, &before);
   const pid_t child = ::fork();
-  if (child == 0) process.run(words.data(), environment.data(), command.lock, ends[1]);
+  if (child == 0) {
+    close_all({gate[1]});
+    process.run(words.data(), environment.data(), command.lock, ends[1]);
+  }
   const int reason = errno;
   ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
 
-  ::close(ends[1]);
+  close_all({ends[1], gate[0]});
   if (child < 0) {
-    ::close(ends[0]);
+    close_all({ends[0], gate[1]});
     return no_keeper(reason);
   }
   keeper_ = child;
+  gate_ = gate[1];
   return ends[0];
 }
 
+bool Keeper::release(std::uint64_t value) {
+  // The waiting process has the only reading end.
+  pollfd gate{.fd = gate_, .events = 0, .revents = 0};
+  if (::poll(&gate, 1, 0) > 0 && !page_->expired) return false;
+
+  set_late_variable(*page_, fmt::format("{}{}", std::string_view(page_->late_variable), value));
+  page_->released = true;
+  close_all({std::exchange(gate_, -1)});
+  return true;
+}
+
 Keeper::End Keeper::finish() {
+  close_all({std::exchange(gate_, -1)});
   // The kernel kills only the first process of a keeper that has died.
   const bool died = !page_->finished;
   if (died) signal_descendants(keeper_, SIGKILL, 0);

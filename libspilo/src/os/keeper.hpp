@@ -8,6 +8,7 @@
 
 #include <sys/types.h>
 
+#include <cstdint>
 #include <string>
 #include <vector>
 
@@ -25,6 +26,9 @@ class Keeper {
     std::vector<std::string> variables;  // "NAME=value", in addition to those of this process
     // A file that the keeper locks with flock() before it starts the command. Negative: none.
     int lock = -1;
+    // The name of a further variable. If it is not empty, start() only forks the processes, and the
+    // command waits for release(). So these forks do not delay the command.
+    std::string late_variable = {};
   };
   struct End {
     enum class Cause {
@@ -40,7 +44,8 @@ class Keeper {
 
   // Throws std::system_error if there is no memory.
   Keeper();
-  // A running keeper continues, as it does when this process is killed.
+  // A running keeper continues, as it does when this process is killed. A command that waits for
+  // release() never runs.
   ~Keeper();
   Keeper(const Keeper&) = delete;
   Keeper& operator=(const Keeper&) = delete;
@@ -55,6 +60,9 @@ class Keeper {
   // Starts the keeper, unless one runs. The caller owns the returned descriptor, which becomes
   // readable when the keeper has ended. The caller must then call finish().
   Result<int> start(Command command);
+  // Lets a command with a late variable run, unless the time for the notice has come. False: its
+  // processes were killed, or could not be forked.
+  bool release(std::uint64_t value);
   End finish();
   bool runs() const { return keeper_ != 0; }  // from start() until finish()
 
@@ -66,6 +74,7 @@ class Keeper {
 
   KeeperPage* page_;
   pid_t keeper_ = 0;
+  int gate_ = -1;  // the command waits until this end of a pipe is closed
 };
 
 }  // namespace spilo

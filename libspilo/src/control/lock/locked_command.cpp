@@ -81,12 +81,27 @@ Exit exit_of_signal(int number) {
   return static_cast<Exit>(128 + number);
 }
 
+// The processes of the command, which wait for the token.
+struct Job {
+  Job(Caller& caller, const LockedCommand& command) : end(caller.io()) {
+    const auto started = keeper.start(
+        {.words = command.words, .variables = {}, .late_variable = "SPILO_LOCK_TOKEN"});
+    if (!started) throw Stop(lock_exit::error, started.error().detail());
+    end.assign(*started);
+  }
+
+  Keeper keeper;
+  boost::asio::posix::stream_descriptor end;  // readable when the keeper has ended
+};
+
 class LockRun {
  public:
-  LockRun(Caller& caller, dcs::Store& store, const LockedCommand& command)
+  LockRun(Caller& caller, dcs::Store& store, const LockedCommand& command, Job& job)
       : caller_(caller),
         store_(store),
         command_(command),
+        keeper_(job.keeper),
+        keeper_end_(job.end),
         signals_(caller.io()),
         election_(caller.io().get_executor(),
                   store,
@@ -188,17 +203,17 @@ class LockRun {
   }
 
   Exit run_command() {
-    const auto started = keeper_.start(
-        {.words = command_.words, .variables = {fmt::format("SPILO_LOCK_TOKEN={}", token_)}});
-    if (!started) {
+    if (!keeper_.release(token_)) {
       leave();
-      throw Stop(lock_exit::error, started.error().detail());
+      throw Stop(lock_exit::error,
+                 "The keeper process has ended during the wait. The command was not started.");
     }
 
-    boost::asio::posix::stream_descriptor keeper_end(caller_.io(), *started);
     bool ended = false;
-    keeper_end.async_wait(boost::asio::posix::stream_descriptor::wait_read,
-                          [&](boost::system::error_code) { ended = true; });
+    keeper_end_.async_wait(boost::asio::posix::stream_descriptor::wait_read,
+                           [&](boost::system::error_code cancelled) {
+                             if (!cancelled) ended = true;
+                           });
     caller_.run_until([&] { return ended; }, TimePoint::max());
     return conclude(keeper_.finish());
   }
@@ -239,7 +254,8 @@ class LockRun {
   Caller& caller_;
   dcs::Store& store_;
   const LockedCommand& command_;
-  Keeper keeper_;
+  Keeper& keeper_;
+  boost::asio::posix::stream_descriptor& keeper_end_;
   std::uint64_t token_ = 0;
   int interrupted_by_ = 0;
   std::string loss_ = "its lease was not renewed in time";
@@ -252,6 +268,8 @@ class LockRun {
 
 Exit run_locked(Caller& caller, const config::StoreOptions& store, const LockedCommand& command) {
   require_lock_name(command.lock);
+  // Before the store is opened, so that the waiting processes keep none of its sockets open.
+  Job job(caller, command);
   const auto opened = open_lock_store(caller, store, command.lock);
 
   // In a store without a clock, a lease expires only while a client watches it for a whole ttl. With
@@ -259,7 +277,7 @@ Exit run_locked(Caller& caller, const config::StoreOptions& store, const LockedC
   auto patience = command.patience;
   if (patience && !config::store_of(store)->expires_leases)
     patience = std::max<Duration>(*patience, command.ttl + command.ttl / 10 + 3s);
-  return LockRun(caller, *opened.store, command).run(patience);
+  return LockRun(caller, *opened.store, command, job).run(patience);
 }
 
 }  // namespace spilo::control
