@@ -141,6 +141,21 @@ part_order() {
   check "no two jobs have run at once" test ! -e "$WORK/overlaps"
 }
 
+part_dead_waiters() {
+  local name
+  begin holder 600
+  need "the holder runs" soon runs holder
+  for name in 1 2 3 4; do begin "dead$name" 600; done
+  need "the waiters have their places" soon has_places 4
+  for name in 1 2 3 4; do
+    kill -KILL "${HOLDER[dead$name]}"
+    check "waiter $name dies" has_ended "dead$name" 137
+  done
+  check "the holder ends" stop holder
+  check "a caller without patience gets the free lock" ends_with 0 lock --no-wait demo -- true
+  check "no job of a dead waiter has run" test -z "$(find "$WORK" -name 'dead?.child')"
+}
+
 # The processes of a waiter's job exist before the grant.
 part_prepared() {
   local keeper

@@ -182,7 +182,22 @@ class LockRun {
     caller_.run_until(decided, patience ? caller_.in(*patience) : TimePoint::max());
 
     // Even without patience, the store needs time to grant a free lock.
-    caller_.run_until([&] { return decided() || !election_.leader().empty(); }, store_limit);
+    const auto settled = [&] { return decided() || !election_.leader().empty(); };
+    if (caller_.run_until(settled, store_limit) || patience != Duration{}) return;
+
+    // Each dead waiter keeps a free lock for one grace. Go on while the line advances.
+    for (std::string before; !settled();) {
+      const auto first = first_waiter();
+      if (first.empty() || std::exchange(before, first) == first) return;
+      caller_.run_until(settled, caller_.in(to_read_a_cluster));
+    }
+  }
+
+  // Returns its key. Empty: the line is empty, or the store does not answer.
+  std::string first_waiter() {
+    const auto seen = caller_.wait(store_.read(dcs::Freshness::linearizable, caller_.in(1s)));
+    const auto* first = seen ? WaitingLine(election_key).place_of({}, *seen).first : nullptr;
+    return first != nullptr ? first->key : "";
   }
 
   // Names the holder, or else the first waiter. Empty: neither is known.
