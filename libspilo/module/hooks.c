@@ -51,7 +51,9 @@ static void on_startup(void) {
   if (previous.startup) previous.startup();
   LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
   attach_confirmation();
+  attach_disk_progress();
   attach_lease();
+  attach_backlog();
   attach_freshness();
   attach_rivals();
   attach_process_ids();
@@ -71,6 +73,7 @@ static int on_message(char type, const char* body, size_t length) {
 // Only WAL senders use this method, for their streams.
 static void on_stream_message(char type, const char* body, size_t length) {
   await_stream_message(type, body, length);
+  backlog_on_stream_message(type, body, length);
   previous_methods->putmessage_noblock(type, body, length);
 }
 

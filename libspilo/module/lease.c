@@ -21,6 +21,7 @@
 typedef struct Probe {
   int64 time;      // before the record was written
   XLogRecPtr end;  // invalid: there is no probe
+  int64 flushed;   // when the standbys could have got it
 } Probe;
 
 // Writers hold `lock`. A reader of one volatile field needs no lock on a 64-bit CPU.
@@ -105,7 +106,8 @@ static void ask_standbys(int64 now) {
   SpinLockRelease(&lease->lock);
   if (!due) return;
 
-  const Probe probe = {now, write_probe()};
+  const XLogRecPtr end = write_probe();
+  const Probe probe = {now, end, lease_clock()};
   SpinLockAcquire(&lease->lock);
   *(lease->oldest.end == InvalidXLogRecPtr ? &lease->oldest : &lease->newest) = probe;
   SpinLockRelease(&lease->lock);
@@ -151,12 +153,24 @@ static const char* show_gate(void) {
   return lease != NULL && lease->open ? "open" : "closed";
 }
 
-static const char* show_wait(void) {
+static const char* in_milliseconds(int64 time) {
   static char text[24];
-  const Probe oldest = lease != NULL ? collect_probes() : (Probe){0};
-  const int64 waited = oldest.end == InvalidXLogRecPtr ? 0 : lease_clock() - oldest.time;
-  snprintf(text, sizeof text, INT64_FORMAT, waited / 1000000);
+  snprintf(text, sizeof text, INT64_FORMAT, Max(time, 0) / 1000000);
   return text;
+}
+
+// A wait for this server's own disk does not count: the standbys must be able to replace it then.
+static const char* show_gate_wait(void) {
+  if (lease == NULL) return "0";
+  const int64 now = lease_clock();
+  const int64 until = now - wait_of_flush(now);
+  const Probe oldest = collect_probes();
+  if (oldest.end == InvalidXLogRecPtr) return "0";
+  return in_milliseconds(until - Max(oldest.flushed, lease->proven));
+}
+
+static const char* show_flush_wait(void) {
+  return in_milliseconds(wait_of_flush(lease_clock()));
 }
 
 void define_status(const char* name, const char* about, char** unused, GucShowHook show) {
@@ -174,8 +188,12 @@ void attach_lease(void) {
 }
 
 void lease_init(void) {
-  static char *gate, *wait;
+  static char *gate, *wait, *flush;
   define_status("spilo.gate", "Shows whether answers need the standbys.", &gate, show_gate);
   define_status(
-      "spilo.gate_wait", "Shows how long the standbys are overdue, in ms.", &wait, show_wait);
+      "spilo.gate_wait", "Shows how long the standbys are overdue, in ms.", &wait, show_gate_wait);
+  define_status("spilo.flush_wait",
+                "Shows how long a write of WAL has hung, in ms.",
+                &flush,
+                show_flush_wait);
 }

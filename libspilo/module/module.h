@@ -98,6 +98,11 @@ extern void note_waiting_commit(bool waits);
 extern void begin_unconfirmed_commit(void);
 extern void end_unconfirmed_commit(XLogRecPtr end);
 
+// ---- disk_progress.c
+extern void attach_disk_progress(void);
+// For how long the calls have found a write of WAL that makes no progress, in nanoseconds.
+extern int64 wait_of_flush(int64 now);
+
 // ---- lease.c
 // How long a confirmation of the standbys lets this server answer, in nanoseconds. A successor
 // waits for as long: see times::answer_lease in src/ha/times.hpp.
@@ -118,7 +123,7 @@ extern bool gate_is_open(void);
 extern int64 renew_lease(int64 now);
 // Writes an empty record that the standbys will confirm, and returns its end.
 extern XLogRecPtr write_probe(void);
-// The standbys have confirmed WAL that was written after `time`.
+// The WAL of any successor has grown after `time`, as the standbys have confirmed.
 extern void note_confirmation(int64 time);
 // The standbys have confirmed WAL that was written after the present request arrived.
 extern void prove_request(int64 now);
@@ -239,6 +244,11 @@ extern bool runs_slot_command(const Node* node);
 // ---- members.c
 // Gets the names of the other members. Returns false if no agent has noted them.
 extern bool read_members(List** names);
+
+// ---- backlog.c
+extern void attach_backlog(void);
+// Call this before the message is sent.
+extern void backlog_on_stream_message(char type, const char* body, size_t length);
 
 // ---- consumers.c
 extern void consumers_init(void);

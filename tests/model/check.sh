@@ -29,3 +29,5 @@ expect() {
 if [ $# -gt 0 ]; then run "$@"; exit; fi
 for mode in 0 1; do expect holds -DQUORUM="$mode"; done
 for plant in {1..12}; do expect violated -DQUORUM=1 -DPLANT="$plant"; done
+for mode in 0 1; do expect holds -DQUORUM="$mode" -DBACKLOG -DCHANGES=0; done
+expect violated -DQUORUM=1 -DBACKLOG -DCHANGES=0 -DPLANT=13

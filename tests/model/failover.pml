@@ -16,6 +16,7 @@
  * that an operator names, a switchover, cancelled commits, and whether a leader is ever found.
  *
  * -DQUORUM=0|1   synchronous_mode on | quorum (strict and not strict in the same run)
+ * -DBACKLOG      also checks the lease that the growth of each member's WAL gives (module/backlog.c)
  * -DPLANT=n      1 a standby votes while its receiver runs
  *                2 a restart brings the old primary_conninfo back
  *                3 one vote too few
@@ -28,6 +29,7 @@
  *               10 a fetch confirms commits if its source is a primary
  *               11 the winner does not wait for the answer lease
  *               12 no mistake: fails if commits are acknowledged on three timelines (the model moves)
+ *               13 with BACKLOG: the growth of the synchronous standbys' WAL is enough
  */
 #ifndef PLANT
 #define PLANT 0
@@ -77,6 +79,12 @@ short confirmed[9]; /* the waiting commits that a standby has confirmed */
 short acked, began[GRANTS + 1];
 short expired; /* the records that were written more than one answer lease ago, at least */
 byte changes;
+#ifdef BACKLOG
+bool marked; /* the time S has come */
+bool lapsed; /* one answer lease has passed since S, at least */
+byte grown;  /* the nodes whose WAL has grown since S */
+byte seen;   /* those of them that the first primary knows of */
+#endif
 hidden int i, c;
 
 /* may_lack() of src/ha/data/voters.cpp */
@@ -93,6 +101,11 @@ hidden int i, c;
 inline check() {
   for (i : 1 .. GRANTS) { assert(began[i] == 0 || WITHIN(acked & (B(3 * i) - 1), began[i])) }
   for (i : 1 .. GRANTS) { assert(began[i] == 0 || WITHIN(acked & (B(3 * i) - 1), expired)) }
+#ifdef BACKLOG
+  for (i : 1 .. GRANTS) {
+    assert(began[i] == 0 || lapsed || SIZE(seen) < (PLANT == 13 -> 1 : 2))
+  }
+#endif
 #if PLANT == 12
   assert(!((acked & 6) && (acked & 48) && (acked & 384)));
 #endif
@@ -131,6 +144,9 @@ inline next_term() {
 inline take_lock(strict) {
 #if PLANT != 11
   expired = expired | wal[ME]; /* awaits_last_answers() */
+#endif
+#ifdef BACKLOG
+  lapsed = lapsed || HAS(grown, ME) || ME == 0; /* node 0 has stopped answering */
 #endif
   if
   :: quorum > 0 && PLANT != 8 -> voters = voters | B(sync_leader)
@@ -177,6 +193,10 @@ inline take_lock(strict) {
 
 inline receive(from, confirms) {
   c = wal[from] & ~wal[ME]; wal[ME] = wal[ME] | (c & -c);
+#ifdef BACKLOG
+  grown = grown | (marked -> B(ME) : 0);
+  seen = seen | (marked && confirms && from == 0 && role[0] == PRIMARY && timeline[0] == 0 -> B(ME) : 0);
+#endif
   if
   :: role[from] == PRIMARY && confirms ->
        confirmed[3 * from + ME] = wal[ME] & WAITING(from); acknowledge(from)
@@ -191,6 +211,9 @@ end:
   :: d_step { role[ME] == PRIMARY && !HAS(wal[ME], 3 * timeline[ME] + (timeline[ME] == 0 -> 2 : 1)) ->
        c = 3 * timeline[ME] + 1 + HAS(wal[ME], 3 * timeline[ME] + 1);
        wal[ME] = wal[ME] | B(c); acknowledge(ME) }
+#ifdef BACKLOG
+  :: d_step { ME == 0 && !marked -> marked = true }
+#endif
   :: SET_NAMES(0, 0)
   :: SET_NAMES(B(X), 1)
   :: SET_NAMES(B(Y), 1)

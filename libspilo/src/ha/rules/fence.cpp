@@ -33,6 +33,11 @@ const PeerStatus* furthest_standby(const Situation& s, const Probes& probes) {
   return furthest;
 }
 
+void start_fence(Plan& plan, std::string reason) {
+  plan.start(Task{
+      .kind = TaskKind::follow, .reason = std::move(reason), .fences = plan.cluster->term.number});
+}
+
 bool has_fetched(const Situation& s) {
   const auto* last = s.last_task(TaskKind::follow);
   return last && last->task.fences == s.cluster->term.number && last->task.fetches_until != Lsn{};
@@ -64,10 +69,7 @@ bool fence_standby(Plan& plan) {
   const bool pauses = tried && plan.waits_until(last->finished + 1s);
   if (pauses && (!last->failure || plan.named_in_failover())) return false;
 
-  if (!pauses)
-    plan.start(Task{.kind = TaskKind::follow,
-                    .reason = "a standby stops receiving WAL before it votes",
-                    .fences = term.number});
+  if (!pauses) start_fence(plan, "a standby stops receiving WAL before it votes");
   if (tried && last->failure)
     return plan.decline("this standby gives no vote, because it can't stop receiving WAL: {}",
                         last->failure->text());
@@ -85,8 +87,18 @@ bool awaits_last_answers(Plan& plan) {
   const auto& sync = plan.cluster->sync;
   if (!sync.gated || sync.leader == plan.id.node || !data::elects_with_fence(plan)) return false;
   if (has_fetched(plan) || plan.id.plant.no_answer_lease) return false;
+  // A winner that is no voter has no fence yet, so its WAL could still grow.
+  const bool is_fenced = data::completed_fence(plan.f) == plan.cluster->term.number;
+  if (!is_fenced && !plan.is_voter() && plan.node->can_fence) {
+    const auto* failed = plan.failed_task(TaskKind::follow);
+    if (failed == nullptr || !plan.waits_until(failed->finished + 1s))
+      start_fence(plan, "a standby stops receiving WAL before it leads");
+    return plan.say("fencing: stopping the WAL receiver before this node takes the lock");
+  }
   const auto lease = times::answer_lease + times::clock_difference(times::answer_lease);
-  return plan.waits_until(plan.f.wal_came_before + lease) &&
+  // The leader may not know such a member, and may have renewed its lease until the votes.
+  const auto fenced_at = is_fenced && !plan.is_voter() ? plan.f.last_task->finished : TimePoint{};
+  return plan.waits_until(std::max(plan.f.wal_came_before, fenced_at) + lease) &&
          plan.mention("no node leads; waiting until {} can answer no client", sync.leader.str());
 }
 
