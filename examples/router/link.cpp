@@ -36,6 +36,7 @@ constexpr const char* with_memberships =
     "SELECT *, false FROM ({}) l UNION ALL SELECT m.rolname::text, g.rolname::text, true "
     "FROM pg_auth_members JOIN pg_roles m ON m.oid = member JOIN pg_roles g ON g.oid = roleid";
 constexpr const char* router_key = "current_setting('spilo.router_key', true)";
+constexpr const char* flush_wait = "current_setting('spilo.flush_wait', true)";
 constexpr const char* refused_logins = "SELECT username, '' AS secret FROM spilo.refused_roles()";
 // The agent creates this table, so it can appear while a link is open.
 constexpr const char* has_served_table =
@@ -274,14 +275,15 @@ class Link::Observer {
     std::optional<std::int64_t> earlier;
     report_.connection_limit =
         std::atol(session.query(proxy::connection_limit_sql).at(0).at(0).c_str());
-    const auto question = fmt::format("SELECT {}{}, {}, {}, ({}), {}, {}",
+    const auto question = fmt::format("SELECT {}{}, {}, {}, ({}), {}, {}, {}",
                                       is_lock_free(Lock::hold),
                                       and_state,
                                       is_lock_free(Lock::survey),
                                       is_lock_free(Lock::clients),
                                       proxy::connections_sql,
                                       server_start,
-                                      router_key);
+                                      router_key,
+                                      flush_wait);
     while (!orders_.closed) {
       show_work(restores(), session);
       refresh_logins(session);
@@ -289,6 +291,7 @@ class Link::Observer {
       session.show_rotation(orders_.account);
       const auto row = session.query(question).at(0);
       report_.router_key = row.at(7);
+      report_.flush_wait = Duration(std::atol(row.at(8).c_str()));
       const auto handover = report_.handover;
       if (is_notified(session) || row.at(0) != "t") return;
       if (report_.handover != handover) continue;  // a hold may have begun during its query

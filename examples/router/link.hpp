@@ -20,6 +20,7 @@ class Link {
     Observation seen;
     Endpoints addresses;  // of the server's host name
     Time answered{};
+    Duration flush_wait{};      // for which a write of its WAL had hung by then
     long connection_limit = 0;  // for roles that are not superusers; 0: unknown
     long free_connections = 0;
     long shortages = 0;  // counts the observations with fewer free ones than reserve()

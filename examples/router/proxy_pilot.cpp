@@ -9,9 +9,13 @@ namespace {
 
 using Door = proxy::Plan::Door;
 
+// A link asks once a second, and the standbys replace a stalled leader after 3 s.
+constexpr Duration stall = std::chrono::seconds(2);
+
 proxy::Upstream upstream_of(const Link::Report& report, bool alive) {
   proxy::Upstream server{.address = report.address,
                          .alive = alive,
+                         .stalled = clock_now() - report.answered + report.flush_wait >= stall,
                          .start = report.start,
                          .position = static_cast<std::uint64_t>(report.seen.position),
                          .timeline = report.timeline,

@@ -358,6 +358,8 @@ TEST_CASE("replay: a silent session is a suspect unless all sessions have ended"
   CHECK(!with({busy, calm}).is_suspect(1ms));
   CHECK(!with({busy, {end_of_postmaster, false}}).is_suspect(199ms));
   CHECK(with({busy, {end_of_postmaster, false}}).is_suspect(200ms));
+  CHECK(!with({busy}).is_suspect(4s, true));
+  CHECK(with({busy, survivor}).is_suspect(4s, true));
   CHECK(!with({calm}).is_suspect(std::nullopt));
   CHECK(with({calm, survivor}).is_suspect(std::nullopt));
 }

@@ -101,7 +101,8 @@ void Relay::judge_silence() {
   absence_->is_silent = false;
   must_not_repeat_ |= run_->endings.is_suspect(
       conversation_.awaited() != 0 ? std::optional(absence_->began - timing_.request)
-                                   : std::nullopt);
+                                   : std::nullopt,
+      server().stalled);
   use_own_evidence();
 }
 

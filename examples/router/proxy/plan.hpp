@@ -55,6 +55,7 @@ struct Leaderless {
 struct Upstream {
   Endpoint address;            // numeric
   bool alive = false;          // it has answered lately
+  bool stalled = false;        // it or its disk has hung for so long that its agent may kill it
   std::string start{};         // as SessionState::server_start()
   std::uint64_t position = 0;  // that its WAL has reached
   std::uint32_t timeline = 0;  // as the store has it; 0: unknown

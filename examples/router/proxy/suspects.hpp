@@ -20,8 +20,11 @@ class Endings {
   }
 
   // For a silent session that was noted. `runtime`: of its open request, if it had one.
-  bool is_suspect(std::optional<Time::duration> runtime) const {
+  // `had_stalled`: the server or its disk hung before its end.
+  bool is_suspect(std::optional<Time::duration> runtime, bool had_stalled = false) const {
     if (!runtime) return has_survivor_ && silent_ == 1;
+    // Each request waits long then, as it does on a silent machine.
+    if (had_stalled && !has_survivor_) return false;
     // Several clients can send the same fatal query, so silence counts only without a survivor.
     const bool have_all_ended =
         lacks_postmaster_ || (!has_survivor_ && (has_calm_silence_ || silent_ > 2));
