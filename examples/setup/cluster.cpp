@@ -237,6 +237,7 @@ std::string cluster_text(const Cluster& cluster) {
                       .set("pooling", cluster.pooling)
                       .set("user_rules_first", cluster.user_rules_first);
   if (cluster.silence_timeout) document.set("silence_timeout", true);
+  if (cluster.no_silence_timeout) document.set("no_silence_timeout", true);
   if (cluster.ca_step != CaStep::none)
     document.set("ca_step", static_cast<int>(cluster.ca_step))
         .set("former_cas", list_of(cluster.former_cas))
@@ -268,6 +269,7 @@ Cluster parse_cluster(const std::string& text, const std::string& path) {
               .rebuilt = document.get_bool("rebuilt"),
               .pooling = document.get_bool("pooling", true),  // 0.3 had no choice
               .silence_timeout = document.get_bool("silence_timeout"),
+              .no_silence_timeout = document.get_bool("no_silence_timeout"),
               .user_rules_first = document.get_bool("user_rules_first")};
   for (const auto& one : *machines->as_array())
     out.machines.push_back({text_at(one, "name"),

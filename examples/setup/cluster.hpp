@@ -54,7 +54,9 @@ struct Cluster {
   Words former_cas;      // their certificates, from before the last change of the CA
   bool rebuilt = false;  // from one machine, so the other machines' own settings may be missing
   bool pooling = false;  // the nodes' routers run PgBouncer, unless the user's settings differ
-  bool silence_timeout = false;  // the cluster's first configuration has this setting
+  bool silence_timeout =
+      false;  // the cluster's first configuration has a shorter one than libspilo's
+  bool no_silence_timeout = false;
   // The user's access rules come before the generated ones for applications. Up to release 0.4 they
   // came last, and an existing cluster changes that only with the operator's consent.
   bool user_rules_first = true;

@@ -154,6 +154,7 @@ Directory Directory::create(const std::string& path,
     out = open(path);
     // An earlier release has written the directory without this setting.
     if (!out.cluster.silence_timeout) cluster.silence_timeout = false;
+    if (!out.cluster.silence_timeout) cluster.no_silence_timeout = out.cluster.no_silence_timeout;
     cluster.revision = out.cluster.revision;
     cluster.pooling |= out.cluster.pooling;
     cluster.user_rules_first = out.cluster.user_rules_first;

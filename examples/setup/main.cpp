@@ -238,6 +238,7 @@ Directory new_directory(const Arguments& arguments) {
   auto cluster = arguments.cluster;
   cluster.machines = given_machines(arguments);
   cluster.silence_timeout = !arguments.no_silence_timeout;
+  cluster.no_silence_timeout = arguments.no_silence_timeout;
   if (cluster.clients.empty())
     cluster.clients = {"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"};
   return Directory::create(arguments.directory.empty() ? cluster.name : arguments.directory,

@@ -215,6 +215,7 @@ Value node_document(const Cluster& cluster, const Machine& machine, const Passwo
 
   auto document = parse_mapping(fmt::vformat(node_template, values), "the template of a node");
   if (cluster.silence_timeout) merge_at(document, silence_timeout_key, usual_silence_timeout);
+  if (cluster.no_silence_timeout) merge_at(document, silence_timeout_key, 0);
   if (!passwords.former.is_null()) {
     for (const auto& [key, section] : own_passwords)
       merge_at(document, std::string(section) + ".former_password", text_at(passwords.former, key));

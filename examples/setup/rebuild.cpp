@@ -175,6 +175,7 @@ Cluster cluster_of(const Value& node,
                    const Words& machines,
                    const std::string& root) {
   const auto application = application_in(read_or_throw(root + application_script));
+  const auto* silence = node.find_path(silence_timeout_key);
   Cluster out{.name = record.cluster,
               .role = application.role,
               .database = application.database,
@@ -183,7 +184,8 @@ Cluster cluster_of(const Value& node,
               .revision = record.revision,
               .former_cas = certificates_in(read_or_throw(root + node_ca)),
               .pooling = router_ports(node).write != 0,
-              .silence_timeout = node.find_path(silence_timeout_key) != nullptr,
+              .silence_timeout = silence != nullptr && *silence != Value(0),
+              .no_silence_timeout = silence != nullptr && *silence == Value(0),
               .user_rules_first = has_user_rules_first(node)};
   std::erase(out.names, record.address);
 

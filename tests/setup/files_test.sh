@@ -83,7 +83,8 @@ test_silence_timeout() {
   setup update off
   setup create two "${three[@]:0:2}" --etcd-only w=10.0.0.4
   setup create async "${three[@]}" --settings async.yml
-  for name in off two async; do lacks $name silence_timeout; done
+  has off/bundles/n1/$node 'silence_timeout: 0'
+  for name in two async; do lacks $name silence_timeout; done
 }
 
 test_repetition() {
