@@ -10,6 +10,7 @@ endfunction()
 
 # This test only checks that the benchmark works. The measured times do not matter.
 spilo_machines(outages soak 120 outages --rows leader alone-load --rounds 1)
+spilo_machines(stalls soak 240 outages --rows disk-hang freeze --rounds 1)
 spilo_machines(sessions long 240 sessions --parts losses delayed --rounds 3)
 spilo_machines(sessions_repeated soak 1200 sessions --parts losses delayed)
 spilo_machines(crowd soak 120 sessions --parts crowd)
@@ -20,8 +21,9 @@ spilo_soak(machines_history_repeated)
 spilo_machines(zones long 300 zones --rounds 1)
 spilo_machines(zones_repeated soak 600 zones)
 spilo_machines(steady long 330 steady --conditions loss-5 leader-stalls --seconds 120)
-foreach(condition saturation loss-1 loss-5 delay leader-stalls link-stalls general-stalls cut-link)
+foreach(condition saturation loss-1 loss-5 delay leader-stalls link-stalls general-stalls cut-link
+    checkpoints disk-stalls exhaustion vacuum-full)
   spilo_machines(steady_${condition} soak 690 steady --conditions ${condition})
 endforeach()
-# It would starve the tests beside it.
-set_tests_properties(machines_steady_saturation PROPERTIES RUN_SERIAL TRUE)
+# They would starve the tests beside them.
+set_tests_properties(machines_steady_saturation machines_steady_exhaustion PROPERTIES RUN_SERIAL TRUE)

@@ -1,9 +1,12 @@
 """What makes a database one in use: pgbench's data, dirty pages and transactions."""
 import subprocess
+import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 
-from clients import TABLE, query
+import psycopg2  # type: ignore[import]
+
+from clients import TABLE, ask, connect, query
 from machines import APPLICATION, Failure, postgres_program, run
 
 SCALE = 10
@@ -11,9 +14,30 @@ RATE = 600  # transactions a second
 SECONDS = 3  # of transactions before a fault
 
 
-def fill(string: str) -> None:
+def add_accounts(string: str) -> None:
     run(postgres_program("pgbench"), "-iq", "-IdtGvp", f"-s{SCALE}", string)
+
+
+def fill(string: str) -> None:
+    add_accounts(string)
     query(string, TABLE)
+
+
+@contextmanager
+def busy_session(string: str) -> Iterator[None]:
+    """A session whose backend computes meanwhile."""
+
+    def compute() -> None:
+        with suppress(psycopg2.Error):
+            ask(session, "DO 'BEGIN LOOP END LOOP; END'")
+
+    with closing(connect(string)) as session:
+        thread = threading.Thread(target=compute)
+        thread.start()
+        yield
+        while thread.is_alive():
+            session.cancel()
+            thread.join(1)
 
 
 def dirty_pages(string: str) -> None:

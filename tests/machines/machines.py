@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, ContextManager, TypeVar
@@ -102,6 +103,7 @@ class Site:
         self.tls.load_cert_chain(WORK / "demo/certificates/n1.pem")
         self.defaults: dict[str, Any] = self.ask(1, "/config")
         self.changes: dict[str, Any] = {}
+        self.grant_without_stall = self.grant(1)[0]
 
     def make_cluster(self) -> None:
         self.order("make_cluster", self.disks)
@@ -213,6 +215,24 @@ class Site:
 
     def agent_and_guard(self, node: int) -> list[int]:
         return self.pids(node, "bin/spilod ", "spilo-guard")
+
+    @contextmanager
+    def hung_disks(self, nodes: Iterable[int]) -> Iterator[None]:
+        disks = [WORK / f"disk{node}" for node in nodes]
+        with ThreadPoolExecutor() as pool:  # a freeze first writes the dirty pages
+            list(pool.map(lambda disk: run("fsfreeze", "--freeze", disk), disks))
+        yield
+        for disk in disks:
+            run("fsfreeze", "--unfreeze", disk)
+
+    def forget_stalls(self) -> None:
+        """An agent replaces one stalled leader in ten minutes. Its successor knows of none."""
+        if self.grant(1)[0] == self.grant_without_stall:
+            return
+        for node in others(self.await_whole()):
+            self.order("on", node, "systemctl restart", f"spilod@n{node}")
+            self.sessions.pop((node, REST_PORT), None)
+            self.await_whole()
 
     def power_off(self, node: int) -> None:
         self.order("power_off", node)

@@ -13,7 +13,7 @@ import load
 from alone import Alone, kill_server
 from clients import WRITERS, Ack, Writer, acks_of, await_acks, lost_rows, query, remote_strings
 from clients import running, server_string, writers_for
-from machines import APPLICATION, NODES, WORK, Failure, Site, now, others, parser_of, run, say
+from machines import APPLICATION, NODES, WORK, Failure, Site, now, others, parser_of, say
 from machines import send, started, wait_until
 from table import Record, Round
 
@@ -44,10 +44,17 @@ def hang(site: Site, node: int) -> Iterator[None]:
 
 
 @contextmanager
-def disk_hang(site: Site, node: int) -> Iterator[None]:
-    run("fsfreeze", "--freeze", WORK / f"disk{node}")
+def freeze(site: Site, node: int) -> Iterator[None]:
+    pids = site.pids(node, "")
+    send(signal.SIGSTOP, pids)
     yield
-    run("fsfreeze", "--unfreeze", WORK / f"disk{node}")
+    send(signal.SIGCONT, pids)
+
+
+@contextmanager
+def disk_hang(site: Site, node: int) -> Iterator[None]:
+    with site.hung_disks([node]):
+        yield
 
 
 @dataclass(frozen=True)
@@ -61,6 +68,7 @@ class Row:
     settings: dict[str, Any] = field(default_factory=dict)
 
 
+STALLS = (hang, disk_hang, freeze)
 NO_SILENCE: dict[str, Any] = {"silence_timeout": None}
 TTL_3 = NO_SILENCE | {"ttl": 3, "loop_wait": 1, "retry_timeout": 1}
 ROWS = {
@@ -89,6 +97,11 @@ ROWS = {
     "crash": Row("the primary crashes", crash),
     "hang": Row("the primary hangs", hang),
     "disk-hang": Row("the primary's disk hangs", disk_hang),
+    "freeze": Row("all processes of the leader's machine freeze", freeze),
+    "default-files": Row(
+        "`silence_timeout: 1`, as with default files: the leader's machine is lost",
+        settings={"silence_timeout": 1},
+    ),
     "kill": Row("the leader's processes are killed under load", kill, loaded=True),
     "kill-on": Row(
         "`synchronous_mode: on`: the leader's processes are killed under load",
@@ -135,12 +148,14 @@ class Benchmark:
         """Returns the leader, and the machine of the fault."""
         site = self.site
         site.configure(row.settings)
+        if row.fault in STALLS:
+            site.forget_stalls()
         leader = site.await_whole()
         victim = random.choice(others(leader)) if row.of_standby else leader
         site.move_etcd_leader(victim if row.with_etcd else random.choice(others(victim)))
         if row.loaded:
             load.dirty_pages(server_string(site, leader))
-        if row.fault is power_loss:
+        if row.fault in (power_loss, *STALLS):
             site.await_armed()
         return leader, victim
 
@@ -158,8 +173,7 @@ class Benchmark:
 
         stops = None
         with ExitStack() as fault, ExitStack() as turn:
-            if row.fault not in (hang, disk_hang):  # their outages are long, and need no CPU
-                turn.enter_context(self.record.turn())
+            turn.enter_context(self.record.turn())
             primary = self.primary_of(leader)
             with self.writing(writers, site.local_string if row.loaded else "") as rate:
                 timeline, began = writers[0].acks[-1].timeline, now()
@@ -175,7 +189,7 @@ class Benchmark:
 
         self.acks += acks_of(writers)
         lost = len(lost_rows(primary_string, self.acks))
-        fails_over = not row.of_standby and row.fault not in (hang, disk_hang)
+        fails_over = not row.of_standby and row.fault not in STALLS
         floor = FLOORS[row.loaded] if fails_over else ""
         self.note_outage(Round(row.text, floor, 0, lost=lost, stops=stops), writers, details)
         if row.fault is kill:

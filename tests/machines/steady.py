@@ -4,15 +4,21 @@ The last step is a control: a cut of the leader must cause one, long before its 
 """
 import itertools
 import os
+import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
-from tempfile import gettempdir
+from pathlib import Path
+from tempfile import gettempdir, mkdtemp
 
+import psycopg2  # type: ignore[import]
+
+import load
 from clients import TABLE, acks_of, await_acks, lost_rows, query, running, server_string
 from clients import writers_for
 from machines import APPLICATION, NODES, Failure, Site, both_ways, now, others, parser_of, say
-from machines import started, wait_until
+from machines import WORK, started, wait_until
 from relay import MACHINES, relayed
 
 # A condition gets the site, the leader, and the numbers of its periods. These end when the time is
@@ -83,6 +89,68 @@ def cut_link(site: Site, leader: int, periods: Iterator[int]) -> None:
         site.await_armed()
 
 
+def disk_stalls(site: Site, leader: int, periods: Iterator[int]) -> None:
+    """The leader's disk wakes up last."""
+    for _ in periods:
+        with site.hung_disks([*others(leader), leader]):
+            time.sleep(5)
+        time.sleep(3)
+        site.await_armed()
+
+
+@contextmanager
+def throttled(site: Site, node: int, bytes_a_second: int) -> Iterator[None]:
+    """Limits what PostgreSQL flushes to its disk, in one queue for WAL and checkpoints."""
+    top = Path("/sys/fs/cgroup/blkio")
+    if not top.exists():
+        print("skipped: the machine lacks the controller blkio of cgroup v1")
+        sys.exit(77)
+    device = (WORK / f"disk{node}").stat().st_dev
+    group = Path(mkdtemp(prefix="spilo-", dir=top))
+    try:
+        limit = f"{os.major(device)}:{os.minor(device)} {bytes_a_second}"
+        (group / "blkio.throttle.write_bps_device").write_text(limit)
+        move_to(group, site.server(node))
+        yield
+    finally:
+        move_to(top, map(int, (group / "cgroup.procs").read_text().split()))
+        group.rmdir()
+
+
+def move_to(group: Path, pids: Iterable[int]) -> None:
+    for pid in pids:
+        with suppress(ProcessLookupError):
+            (group / "cgroup.procs").write_text(str(pid))
+
+
+def checkpoint_storm(site: Site, leader: int, periods: Iterator[int]) -> None:
+    string = server_string(site, leader)
+    load.add_accounts(string)
+    with throttled(site, leader, 2 << 20):
+        for _ in periods:
+            load.dirty_pages(string)
+            site.order("ctl query --role primary --command CHECKPOINT")
+
+
+def exhaustion(site: Site, leader: int, periods: Iterator[int]) -> None:
+    """Each free connection computes without end, and writes no WAL."""
+    string = server_string(site, leader)
+    with ExitStack() as sessions:
+        with suppress(psycopg2.OperationalError):
+            while True:
+                sessions.enter_context(load.busy_session(string))
+        for _ in periods:
+            with suppress(psycopg2.OperationalError):
+                query(string, "SELECT")
+
+
+def vacuum_full(site: Site, leader: int, periods: Iterator[int]) -> None:
+    string = server_string(site, leader)
+    load.add_accounts(string)
+    for _ in periods:
+        query(string, "VACUUM FULL")
+
+
 CONDITIONS: dict[str, tuple[str, Condition]] = {
     "saturation": ("saturated CPUs and disks", saturation),
     "loss-1": ("each machine loses 1 % of its packets", partial(loss, 0.01)),
@@ -92,7 +160,12 @@ CONDITIONS: dict[str, tuple[str, Condition]] = {
     "link-stalls": ("all links stall for 200 ms every 5 s", partial(short_stalls, True)),
     "general-stalls": ("all links stall for 2 s", general_stalls),
     "cut-link": ("the link between the leader and one standby is cut, also one-way", cut_link),
+    "checkpoints": ("a storm of checkpoints on a disk with 2 MB/s", checkpoint_storm),
+    "disk-stalls": ("all disks stall for 5 s", disk_stalls),
+    "exhaustion": ("the primary's CPUs and connections are exhausted", exhaustion),
+    "vacuum-full": ("VACUUM FULL of the whole database, again and again", vacuum_full),
 }
+WITH_DISKS = {"saturation", "checkpoints", "disk-stalls"}
 
 
 def play(site: Site, name: str, seconds: float) -> None:
@@ -154,7 +227,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=600, help="for each; default: 600")
     options = parser.parse_args()
 
-    with started(options, gettempdir() if "saturation" in options.conditions else "") as site:
+    with started(options, gettempdir() if WITH_DISKS & set(options.conditions) else "") as site:
         query(server_string(site, site.await_whole()), TABLE)
         for name in options.conditions:
             play(site, name, options.seconds)
