@@ -47,10 +47,19 @@ TEST_CASE("doctor: why silence_timeout is not armed") {
   CHECK_FALSE(finds("armed", ""));
   CHECK_FALSE(finds("arming", ""));
   CHECK(finds("interrupted", "probes of the leader have failed"));
+  const auto chosen = std::exchange(
+      view.config, parse_dynamic_config(*json::parse(R"({"synchronous_mode": "quorum"})")));
+  CHECK(finds("off", "Without silence_timeout"));
+  view.config->document.set("silence_timeout", 0);
+  CHECK_FALSE(finds("off", ""));
+  view.config = chosen;
   view.members.back().can_fence = false;
   CHECK(finds("armed", "can't fence"));
   view.members.pop_back();
   CHECK(finds("off", "fewer than three"));
+  view.config->silence_timeout = std::chrono::seconds(1);
+  CHECK_FALSE(finds("off", ""));
+  view.config = chosen;
   view.config->synchronous_mode = false;
   CHECK(finds("off", "asynchronous"));
   view.config->silence_timeout = {};

@@ -153,7 +153,7 @@ function(fence name store rounds)
     endif()
   endif()
 endfunction()
-fence(fence etcd 1 paused_replay firewall_and_store frozen fetch killed lost_machine reads)
+fence(fence etcd 1 paused_replay firewall_and_store frozen fetch hung killed lost_machine reads)
 # A node can't be cut off from an SQLite file. The scenario `killed` comes last, because it raises the ttl.
 set(with_any_store frozen orphan firewall paused_replay voter_restarts one_link fetch without_revocation killed)
 set(with_a_server silent firewall_and_store ${with_any_store})

@@ -10,7 +10,7 @@ target_compile_definitions(sim_tests PRIVATE SPILO_TRANSCRIPTS="${CMAKE_CURRENT_
 # Every run has these tests without a sanitizer. With one, each of them takes minutes.
 if(SPILO_SANITIZE)
   foreach(part cluster_calls cluster_copy cluster_defaults cluster_election cluster_fence cluster_guard cluster_log cluster_outage
-      cluster_restore cluster_resume cluster_revoke cluster_silence cluster_snapshot cluster_timeline swarm)
+      cluster_restore cluster_resume cluster_revoke cluster_silence cluster_snapshot cluster_stall cluster_timeline swarm)
     spilo_long(sim_tests_${part})
   endforeach()
 endif()

@@ -64,6 +64,18 @@ TEST_CASE("defaults: a new cluster has quorum commit, and strict mode from three
   }
 }
 
+TEST_CASE("defaults: only a new cluster gets silence_timeout") {
+  for (const bool is_new : {true, false}) {
+    auto chosen = DefaultCluster::with(3, is_new, 98);
+    chosen.checks_leases = false;
+    DefaultCluster cluster(chosen);
+    cluster.settle();
+    for (std::size_t host = 0; host < cluster.size() && !is_new; ++host) cluster.update(host);
+    CHECK(cluster.config().quorum_mode);
+    CHECK(cluster.config().silence_timeout == (is_new ? 1s : 0s));
+  }
+}
+
 TEST_CASE("defaults: a new cluster acknowledges no commit before the store has recorded it") {
   for (const auto* key : {"", keys::leader, keys::config}) {
     INFO("the creator loses the store after its first start, or after this key: ",

@@ -138,10 +138,12 @@ struct WatchdogSet {
   Duration margin{};  // Watchdog::margin()
 };
 
-// The probes of the leader's machine have a new result. No effect starts them.
+// The probes of the leader have a new result. No effect starts them.
 struct LeaderProbed {
   std::uint64_t grant = 0;  // Term::number of that leader
   LeaderProbe result = LeaderProbe::off;
+  LeaderFault fault = LeaderFault::machine;  // for `suspected` and `silent`
+  bool operator==(const LeaderProbed&) const = default;
 };
 
 using Event = std::variant<Woke,

@@ -163,6 +163,9 @@ constexpr Duration lasting_problem(Duration loop_wait) noexcept {
 // How long a primary must wait for one write of WAL before its disk counts as hung. A disk that is
 // only busy can take several seconds.
 inline constexpr Duration hung_disk = seconds(10);
+// After this time without an answer of the leader's server, or without progress of its disk, the
+// standbys replace a gated leader.
+inline constexpr Duration stalled_leader = seconds(3);
 // How long a synchronous standby delays its own stop, so that the leader can first remove it from
 // `synchronous_standby_names`. Otherwise commits would wait for a stopped standby.
 constexpr Duration leave_sync(Duration loop_wait) noexcept {

@@ -103,7 +103,8 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "0",
      "with `fast_failover` and three nodes or more, a leader whose machine is "
      "[silent](../fast-failover.md#a-lost-machine-silence_timeout) for this time is replaced, such "
-     "as `500ms`; at least `300ms`; 0: only after `ttl`",
+     "as `500ms`; at least `300ms`; 0: only after `ttl`. A new cluster in a synchronous mode gets "
+     "1",
      &DynamicConfig::silence_timeout},
     {"maximum_lag_on_syncnode",
      "-1",

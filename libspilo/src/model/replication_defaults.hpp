@@ -14,10 +14,14 @@ namespace spilo {
 
 // How long a primary may hang, or recover from a crash, before a synchronous standby takes over.
 inline constexpr std::chrono::seconds usual_primary_timeout{25};
+inline constexpr std::chrono::seconds default_silence_timeout{1};
 
 // Adds quorum commit if the document chooses no mode. In a synchronous mode, adds the timeout for a
 // hung primary if the document has no timeout.
 void add_replication_defaults(json::Value& document);
+// Also adds silence_timeout, if it can work and the document has none. An existing cluster does not
+// get it: a callback's virtual IP could be on two machines.
+void add_defaults_of_new_cluster(json::Value& document);
 // Adds strict mode if the document does not mention it. This suits three nodes or more.
 void add_default_strict_mode(json::Value& document);
 

@@ -62,6 +62,7 @@ void PgController::Impl::close() {
   postmaster.stop_watching();
   callbacks.stop_watching();
   session.close();
+  leader_session.close();
   disk.stop();
   background.cancel();
 }
@@ -517,6 +518,22 @@ Async<bool> PgController::listens(std::string conn_url, TimePoint deadline) {
   auto where = parse_conninfo(conn_url.empty() ? self->observer.conninfo() : conn_url);
   if (!where) co_return Error(errc::unsupported, "this server follows no other server");
   co_return co_await accepts_connections(self->clock, std::move(*where), deadline);
+}
+
+Async<Duration> PgController::ask_leader(std::string conn_url, TimePoint deadline) {
+  const auto self = impl_;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  co_return co_await self->leader_session.ask(std::move(conn_url), deadline);
+}
+
+void PgController::leave_leader() {
+  impl_->leader_session.close();
+}
+
+Async<void> PgController::test_disk(TimePoint deadline) {
+  const auto self = impl_;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  co_return co_await self->disk.flushes(deadline);
 }
 
 Async<bool> PgController::leads(std::string conn_url, TimePoint deadline) {

@@ -48,6 +48,9 @@ class PgController final : public Postgres {
   Async<void> sync_slots(SlotPlan plan, TimePoint deadline) override;
   Async<void> set_sync_names(SyncNames names, TimePoint deadline) override;
   Async<void> set_gate(bool open, TimePoint deadline) override;
+  Async<Duration> ask_leader(std::string conn_url, TimePoint deadline) override;
+  void leave_leader() override;
+  Async<void> test_disk(TimePoint deadline) override;
   void configure(const DynamicConfig& config) override;
   // Sets the configuration for the first start of a server whose data directory has no stored
   // configuration yet. It applies until the cluster has a configuration in the store. It is not

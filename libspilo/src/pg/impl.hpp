@@ -66,6 +66,7 @@
 #include "slots/slot_files.hpp"
 #include "slots/slot_loader.hpp"
 #include "slots/slots.hpp"
+#include "upstream/leader_session.hpp"
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/archive_misses.hpp"
@@ -329,6 +330,7 @@ struct PgController::Impl final : Rejoin::Tasks {
   TimelineMarks marks{context, timelines, writer};
   Slots slots{context};
   OtherServers others{context};
+  LeaderSession leader_session{context, others};
   NewSlots new_slots{context, others};
   UpstreamLog upstream_log{context, others};
   RewindUndo rewind_undo{places, data, clock, log, tell};

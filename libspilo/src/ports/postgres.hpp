@@ -92,6 +92,18 @@ class Postgres {
     return leads(std::move(conn_url), deadline);
   }
 
+  // Asks the leader's server at `conn_url` for how long a write of its WAL has made no progress. The
+  // adapter keeps a session with that server until leave_leader().
+  //   timed_out        neither that session nor the postmaster answers
+  //   unavailable      the server has closed or refused the connection
+  //   unsupported      this node has no session with that server yet, or can get none
+  virtual Async<Duration> ask_leader(std::string /*conn_url*/, TimePoint /*deadline*/) {
+    co_return Error(errc::unsupported);
+  }
+  virtual void leave_leader() {}
+  // Succeeds if the disk of this node's WAL flushes a small write by the deadline.
+  virtual Async<void> test_disk(TimePoint /*deadline*/) { co_return Error(errc::unsupported); }
+
   // Kills all processes of the server with SIGKILL, so that it accepts no more writes (fencing).
   // Synchronous; takes milliseconds.
   virtual Result<void> kill_now() = 0;

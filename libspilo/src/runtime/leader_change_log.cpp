@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "ha/writers/silence.hpp"
+
 namespace spilo {
 namespace {
 
@@ -12,13 +14,15 @@ bool is_request_due(const ha::Facts& facts) {
   return request.requested() && request.scheduled_at.value_or(facts.wall) <= facts.wall;
 }
 
-std::string cause_of_change(const ha::Facts& facts) {
+std::string cause_of_change(const ha::Facts& facts, const ha::Memory& memory) {
   const auto& view = *facts.cluster;
   if (is_request_due(facts))
     return view.failover.leader.empty() ? "a failover was requested" : "a switchover was requested";
   if (!view.term.has_grant()) return "the old leader's lock is gone";  // as after a Patroni node
-  return view.term.released ? "the old leader released the lock"
-                            : "the old leader's lock expired or was revoked";
+  if (view.term.released) return "the old leader released the lock";
+  const auto fault = ha::writers::fault_of_last_leader(facts, memory);
+  if (!fault) return "the old leader's lock expired or was revoked";
+  return fmt::format("the old leader has failed: {}", ha::writers::to_text(*fault));
 }
 
 // A standby leader serves as soon as it has the lock.
@@ -28,14 +32,16 @@ bool serves_as_leader(const ha::Facts& facts) {
 
 }  // namespace
 
-std::optional<std::string> LeaderChangeLog::follow(const NodeName& self, const ha::Facts& facts) {
+std::optional<std::string> LeaderChangeLog::follow(const NodeName& self,
+                                                   const ha::Facts& facts,
+                                                   const ha::Memory& memory) {
   if (!facts.cluster) return std::nullopt;
   const auto& view = *facts.cluster;
 
   if (!view.leader) {
     if (!view.term.holder.empty() && view.term.holder != self) from_ = view.term.holder;
     if (!change_) change_ = Change{{}, "this node found the lock free", facts.now};
-    change_->cause = cause_of_change(facts);
+    change_->cause = cause_of_change(facts, memory);
     return std::nullopt;
   }
 
@@ -43,7 +49,7 @@ std::optional<std::string> LeaderChangeLog::follow(const NodeName& self, const h
     if (from_ != view.leader->holder || !is_request_due(facts)) change_.reset();
     from_ = view.leader->holder;
     if (!change_ && is_request_due(facts))
-      change_ = Change{cause_of_change(facts), "the request", facts.now};
+      change_ = Change{cause_of_change(facts, memory), "the request", facts.now};
     return std::nullopt;
   }
 

@@ -13,7 +13,9 @@ namespace spilo {
 class LeaderChangeLog {
  public:
   // Call this after each event. Returns the summary once, when `self` has begun to serve as the leader.
-  std::optional<std::string> follow(const NodeName& self, const ha::Facts& facts);
+  std::optional<std::string> follow(const NodeName& self,
+                                    const ha::Facts& facts,
+                                    const ha::Memory& memory);
   // The change of the last summary.
   const Takeover& last() const noexcept { return last_; }
 

@@ -21,6 +21,8 @@ std::optional<codec::HostPort> rest_address(const std::string& api_url) {
 using ha::LeaderProbe;
 
 void LeaderProber::update() {
+  stalls_.update(result_ == LeaderProbe::armed);
+
   const auto& facts = machine.facts();
   std::optional<Target> wanted;
   if (const auto* leader = ha::writers::leader_to_probe(machine.identity(), facts))
@@ -127,7 +129,7 @@ void LeaderProber::note_answer(bool of_agent) {
 void LeaderProber::report(LeaderProbe result) {
   const auto before = std::exchange(result_, result);
   if (result == before) return;
-  post(ha::LeaderProbed{.grant = target_->grant, .result = result});
+  post_result();
 
   const auto& name = target_->name.str();
   const auto milliseconds = target_->timeout / std::chrono::milliseconds(1);
@@ -135,6 +137,13 @@ void LeaderProber::report(LeaderProbe result) {
     logger.warning("The machine of {}, the leader, has been silent for {}ms", name, milliseconds);
   if (result == LeaderProbe::armed && before != LeaderProbe::suspected)
     logger.info("silence_timeout is armed: the machine of {} has answered for a ttl", name);
+}
+
+void LeaderProber::post_result() {
+  auto event = stalls_.finding();
+  if (is_urgent() || event.result == LeaderProbe::off)
+    event = {.grant = target_ ? target_->grant : 0, .result = result_};
+  if (std::exchange(posted_, event) != event) post(event);
 }
 
 bool LeaderProber::is_urgent() const noexcept {

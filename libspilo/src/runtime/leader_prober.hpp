@@ -1,5 +1,5 @@
 // Probes the leader's machine for the setting silence_timeout (T), and posts each change of the
-// result. Private to runtime/.
+// result. While that machine answers, it posts the findings of a StallDetector. Private to runtime/.
 //
 // A probe is a TCP handshake, which the kernel answers even for a busy or frozen process. The REST
 // port is probed every T/5. After 2T/5 without an answer, that port and PostgreSQL's are probed every
@@ -9,13 +9,14 @@
 #include <optional>
 
 #include "model/codec.hpp"
-#include "supervisor_context.hpp"
+#include "stall_detector.hpp"
 
 namespace spilo {
 
 class LeaderProber : SupervisorContext {
  public:
-  explicit LeaderProber(const SupervisorContext& context) : SupervisorContext(context) {}
+  explicit LeaderProber(const SupervisorContext& context)
+      : SupervisorContext(context), stalls_(context, [this] { post_result(); }) {}
 
   // Starts, changes or ends the probes. Call this after each step of the machine.
   void update();
@@ -41,12 +42,15 @@ class LeaderProber : SupervisorContext {
   void note_pause(Duration pause);
   void note_answer(bool of_agent);
   void report(ha::LeaderProbe result);
+  void post_result();
   bool is_urgent() const noexcept;
   Duration ttl() const { return ha::timing(machine.identity(), machine.facts()).ttl; }
 
   std::optional<Target> target_;
   std::uint64_t round_ = 0;  // counts the targets; the calls of an earlier one end by themselves
   ha::LeaderProbe result_ = ha::LeaderProbe::off;
+  StallDetector stalls_;
+  ha::LeaderProbed posted_;
   Gap machine_gap_;
   Gap agent_gap_;                          // of the REST port alone
   std::optional<TimePoint> steady_since_;  // since when the REST port answers without a gap of T

@@ -19,7 +19,8 @@ const ha::Task* task_of_rule(const ha::Decision& decision) {
 }  // namespace
 
 void NodeLog::report(std::string_view event, const ha::Decision& decision) {
-  if (const auto summary = leader_change_.follow(machine.identity().node, machine.facts())) {
+  if (const auto summary =
+          leader_change_.follow(machine.identity().node, machine.facts(), machine.memory())) {
     logger.write(LogLevel::info, *summary);
     ports.board.takeover = leader_change_.last();
   }

@@ -143,13 +143,32 @@ scenario_fence_silent() {
   client_start
 }
 
+probes_show() { [ "$(value_of "$2" leader_probe)" = "$1" ]; }
+all_are_armed() { probes_show armed "$REPLICA" && probes_show armed "$OTHER"; }
+
+# All processes of the leader's server hang, while its agent runs. The agent alone would wait for
+# 300 s.
+scenario_fence_hung() {
+  local postmaster
+  fence_round silence_timeout=1 primary_response_timeout=300
+  need "the standbys are armed" soon all_are_armed
+  before_failure
+  postmaster=$(sed -n 1p "$WORK/$OLD/data/postmaster.pid")
+  kill -STOP "$postmaster"
+  pkill -STOP -P "$postmaster"
+  replaced
+  check "the hang has cost it the lock" standby_logged "revoking the lock of $OLD: .* no answer"
+  voters_fenced
+  end_round
+  names_evidence() { ctl events | grep >/dev/null "$OLD -> .*no answer"; }
+  check "the events name the evidence" soon names_evidence
+}
+
 # With silence_timeout, one cut link changes nothing, and a leader that is cut off from all is
 # replaced while its lease lasts. Only its client still reaches it.
 scenario_fence_lost_machine() {
   local TTL=20
   fence_round silence_timeout=500ms
-  probes_show() { [ "$(value_of "$2" leader_probe)" = "$1" ]; }
-  all_are_armed() { probes_show armed "$REPLICA" && probes_show armed "$OTHER"; }
   need "the standbys are armed" soon all_are_armed
   before_failure
   cut "$OLD" "$(node_host "$OTHER")"

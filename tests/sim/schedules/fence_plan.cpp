@@ -133,6 +133,8 @@ FencePlan draw_fence_plan(std::uint64_t seed,
     for (const auto& [name, permille] : silence_faults)
       if (rng.chance(permille)) plan.faults.insert(name);
   }
+  for (const auto* stall : {"diskhang", "serverhang"})
+    if (rng.chance(150)) plan.faults.insert(stall);
 
   const auto* planted = std::ranges::find(fence_plants, plant, &FencePlant::name);
   if (planted != std::end(fence_plants)) {

@@ -121,8 +121,16 @@ class FenceSchedule {
 
   void lose_leader() {
     std::vector<std::string_view> ways;
-    for (const auto* way :
-         {"kill", "freeze", "silence", "firewall", "deletekey", "poweroff", "hiccup", "oneway"})
+    for (const auto* way : {"kill",
+                            "freeze",
+                            "silence",
+                            "firewall",
+                            "deletekey",
+                            "poweroff",
+                            "hiccup",
+                            "oneway",
+                            "diskhang",
+                            "serverhang"})
       if (has(way)) ways.emplace_back(way);
     for (const auto* way : false_alarms)
       if (has(way)) ways.emplace_back(way);
@@ -133,6 +141,7 @@ class FenceSchedule {
     if (is_false_alarm_) return raise_false_alarm(way);
     if (has("storeelection")) elect_in_store();
     if (way == "hiccup") return cut_leader_for(up_to(1s));
+    if (way == "diskhang" || way == "serverhang") return stall_leader(way == "diskhang");
     if (way == "poweroff") cut_leader_for(1min);
     if (way == "kill" || way == "poweroff") return cluster_.kill_host(leader_);
     if (way == "freeze") {
@@ -155,6 +164,19 @@ class FenceSchedule {
     if (has("cutstore") || way == "silence") link(leader_).cut = true;
     if (has("stall")) cluster_.freeze_agent(leader_, 1min);
     if (has("orphan")) cluster_.crash_agent(leader_);
+  }
+
+  // The stall ends before, during or after the election.
+  void stall_leader(bool of_disk) {
+    auto& server = cluster_.server(leader_);
+    const auto length = 3s + up_to(2s);
+    if (of_disk) {
+      server.faults.disk_hangs = true;
+      world_.after(length, [&server] { server.disk_works(); });
+    } else {
+      server.hang(length);
+    }
+    world_.run_for(2s);
   }
 
   // The lost machine had the store's leader, too.

@@ -10,6 +10,7 @@
 #include "control/inspect/zone_checks.hpp"
 #include "model/codec.hpp"
 #include "model/logical_consumers.hpp"
+#include "model/replication_defaults.hpp"
 #include "model/silence_timeout.hpp"
 #include "model/unknown_keys.hpp"
 #include "model/upgrade.hpp"
@@ -161,8 +162,22 @@ std::vector<doctor::Finding> findings_of_slots(const ClusterView& view,
 
 std::vector<doctor::Finding> findings_of_silence(const ClusterView& view,
                                                  const std::map<NodeName, json::Value>& answers) {
-  if (!view.config || view.config->silence_timeout == Duration{}) return {};
+  if (!view.config) return {};
   doctor::Findings out;
+  const auto timeout = view.config->silence_timeout;
+  if (!has_setting(view.config->document, "silence_timeout") && !obstacle_in_cluster(view))
+    out.add(
+        check::silence_timeout,
+        "Without silence_timeout, a lost machine or a frozen node stops writes for a ttl, and a "
+        "hung primary for longer.",
+        "Run `spiloctl edit-config -s silence_timeout=1`. Set it to 0 instead if a callback "
+        "moves a virtual IP, which could then be on two machines.");
+  // Each new cluster gets this value, even if it will never have three members.
+  const bool is_too_small =
+      timeout == default_silence_timeout &&
+      view.members.size() + absent_members(view).size() < least_members_for_silence;
+  if (timeout == Duration{} || is_too_small) return std::move(out.all);
+
   const auto unarmed = [&out](SilenceObstacle obstacle) {
     out.add(check::silence_timeout,
             fmt::format("silence_timeout is not armed, because {}.", obstacle.cause),

@@ -366,7 +366,11 @@ bool acquire_lock(Plan& plan) {
   }
   election_began(plan);  // starts the time limits of the waits below
   const auto since = std::max(round_began(plan), count_from);
-  const auto probes = probe(plan, other_members(plan), since, writers::silenced_leader(plan));
+  const auto silenced = writers::silenced_leader(plan);
+  auto probes = probe(plan, other_members(plan), since, silenced);
+  // The agent of a stalled leader can still answer that its server is the primary.
+  if (plan.mem.silence.silenced_by != LeaderFault::machine)
+    std::erase_if(probes.answers, [&](const auto* peer) { return peer->node == silenced; });
   plan.wake_at(round_began(plan) + round_of(plan));
   const auto of_keyless = probe_now(plan, keyless_members(plan));
   if (waits_for_unelected(plan, of_keyless)) return true;

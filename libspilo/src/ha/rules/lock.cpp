@@ -302,6 +302,12 @@ bool reclaim_lock(Plan& plan) {
     return plan.say("ending PostgreSQL at once: the lock was granted to {} after us",
                     plan.cluster->term.holder.str());
   }
+  if (server::may_be_replaced_for_stall(plan) && !lease::leads_without_key(plan)) {
+    plan.kill("it is stalled, and has lost its lock");
+    server::give_up_server(plan, plan.memory);
+    return plan.say(
+        "ending PostgreSQL at once: our lock is gone, and the server or its disk hangs");
+  }
   request_grant(plan, Reclaimed{});
   if (!lease::leads_without_key(plan) || plan.now < plan.mem.unlocked_since + times::reclaim)
     return plan.say(
@@ -395,7 +401,7 @@ constexpr std::array lock_table = {
               leader_of_before},
     RuleEntry{"reclaim-lock",
               "If the leader key vanishes, the running primary takes it again, unless another node "
-              "has led since.",
+              "has led since, or the server or its disk hangs.",
               reclaim_lock,
               Logged::each},
     RuleEntry{"adopt-primary",

@@ -590,8 +590,9 @@ bool own_history(Plan& plan) {
 constexpr std::array replica_table = {
     RuleEntry{"revoke-lock",
               "A synchronous standby deletes the leader key if the leader's server and agent both "
-              "refuse connections, and no member reaches them. With silence_timeout it also does "
-              "so if a majority finds the leader's machine silent.",
+              "refuse connections, and no member reaches them. It also does so if a majority finds "
+              "that the leader's disk hangs, or with silence_timeout that its machine or its "
+              "server is silent.",
               revoke_lock},
     RuleEntry{"note-standby",
               "The leader of a standby cluster records in the store that the cluster follows an "

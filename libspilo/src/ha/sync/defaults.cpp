@@ -44,7 +44,7 @@ void add_defaults(const Situation& s, json::Value& document) {
   if (!s.cluster->config) {
     // A restored backup brings the names of its source's standbys, which the user has not chosen.
     if (s.mem.bootstrapped_here && (s.id.custom_bootstrap || !has_own_names(s)))
-      add_replication_defaults(document);
+      add_defaults_of_new_cluster(document);
     return;
   }
   if (!s.config.strict_by_default) document.erase("strict_by_default");

@@ -5,6 +5,7 @@
 // A firewall can refuse connections, too, so this finding protects no commit: the fence does.
 // silence.cpp finds a leader that does not answer at all.
 #include "writers/parts.hpp"
+#include "writers/silence.hpp"
 
 namespace spilo::ha {
 
@@ -145,7 +146,8 @@ bool may_revoke(const Situation& s) {
 std::string evidence_for_revocation(const Situation& s) {
   if (!is_found_gone(s)) return evidence_of_silence(s);
   const auto& witness = s.mem.suspicion.witness;
-  return fmt::format("its PostgreSQL and its agent refuse connections from this node{}",
+  return fmt::format("{} from this node{}",
+                     to_text(LeaderFault::processes),
                      witness.empty() ? ", and no other member reports that it reaches them"
                                      : " and from " + witness.str());
 }

@@ -1,6 +1,7 @@
-// Finds out whether the leader's machine is lost, so that its lease need not be waited for.
+// Finds out whether the leader's machine is lost, or its server or disk hangs, so that its lease need
+// not be waited for.
 //
-// Each replica probes that machine: see runtime/leader_prober.hpp. The leader counts as silent if a
+// Each replica probes the leader: see runtime/leader_prober.hpp. The leader counts as silent if a
 // majority of the members gets no answer from it, and no member objects. It may still run, so this
 // finding protects no commit: the fence does. The conditions here only prevent needless failovers.
 #include "writers/silence.hpp"
@@ -22,11 +23,21 @@ bool is_silenced(const Facts& f, const Memory& mem) noexcept {
   return grant != 0 && f.cluster && !f.cluster->leader && f.cluster->term.number == grant;
 }
 
+// The time after which a suspicion becomes a finding, or less.
+Duration timeout_of(const Situation& s) {
+  return s.mem.silence.fault == LeaderFault::machine ? s.config.silence_timeout : 1s;
+}
+
+// A gated primary writes WAL for its reads, too. So while WAL arrives, that primary serves clients.
+bool has_no_new_wal(const Facts& f) noexcept {
+  return f.node && f.node->observed_at >= f.wal_came_before + times::stalled_leader / 3;
+}
+
 // After a stall of the whole network each member finds the leader silent. So an answer counts only
 // if the network has worked for a while before its question, and the probes had time to succeed.
 TimePoint answers_count_from(const Situation& s, TimePoint first_answer) {
   return s.id.plant.no_second_answer ? s.mem.silence.suspected_at
-                                     : first_answer + s.config.silence_timeout * 2 / 5;
+                                     : first_answer + timeout_of(s) * 2 / 5;
 }
 
 // Returns the other members that find the leader silent. Empty also if one member objects.
@@ -35,6 +46,7 @@ std::vector<NodeName> confirming_members(const Situation& s) {
   for (const auto& [name, first_answer] : s.mem.silence.first_answers) {
     const auto& peer = s.f.peers.at(name);
     if (!peer.named || !s.f.known_members.contains(name)) continue;  // it no longer answers
+    if (name == s.cluster->term.holder && s.mem.silence.fault != LeaderFault::machine) continue;
     if (peer.promised || peer.ballot.silent_in != s.cluster->term.number) return {};
     if (peer.asked_at >= answers_count_from(s, first_answer)) confirming.push_back(name);
   }
@@ -54,7 +66,7 @@ bool members_agree(const Situation& s) {
 
 // The members' probes are not in step, so their reports follow ours within a moment.
 void ask_about_silence(Inquiry& s, const Silence& silence) {
-  const auto usual = s.config.silence_timeout / 10;
+  const auto usual = timeout_of(s) / 10;
   const bool silent = silence.result == LeaderProbe::silent;
   for (const auto* member : other_members(s)) {
     if (member->name == s.cluster->term.holder) continue;
@@ -74,10 +86,10 @@ bool has_read_store(const Situation& s) {
 
 }  // namespace
 
-const Member* leader_to_probe(const Identity& id, const Facts& f) noexcept {
+const Member* leader_to_watch(const Identity& id, const Facts& f) noexcept {
   if (!f.cluster || !f.cluster->config) return nullptr;
   const auto& config = *f.cluster->config;
-  if (config.silence_timeout == Duration{} || obstacle_in_settings(config)) return nullptr;
+  if (!config.synchronous_mode || !config.fast_failover) return nullptr;
 
   const auto& term = f.cluster->term;
   if (config.pause || term.follows_outside || term.released || term.holder == id.node)
@@ -87,6 +99,36 @@ const Member* leader_to_probe(const Identity& id, const Facts& f) noexcept {
   return leader != f.known_members.end() && has_majority ? &leader->second : nullptr;
 }
 
+const Member* leader_to_probe(const Identity& id, const Facts& f) noexcept {
+  const auto* leader = leader_to_watch(id, f);
+  if (leader == nullptr) return nullptr;
+  const auto& config = *f.cluster->config;
+  return config.silence_timeout == Duration{} || obstacle_in_settings(config) ? nullptr : leader;
+}
+
+std::string_view to_text(LeaderFault fault) noexcept {
+  static_assert(times::stalled_leader == 3s);
+  switch (fault) {
+    case LeaderFault::processes:
+      return "its PostgreSQL and its agent refuse connections";
+    case LeaderFault::machine:
+      return "its machine has been silent for silence_timeout";
+    case LeaderFault::server:
+      return "its PostgreSQL has given no answer for 3s";
+    case LeaderFault::disk:
+      return "its disk has finished no write of WAL for 3s";
+  }
+  return {};
+}
+
+std::optional<LeaderFault> fault_of_last_leader(const Facts& facts, const Memory& memory) noexcept {
+  if (is_silenced(facts, memory)) return memory.silence.silenced_by;
+  const auto& suspicion = memory.suspicion;
+  const bool is_gone = suspicion.stage == Suspicion::Stage::gone && facts.cluster &&
+                       suspicion.grant == facts.cluster->term.number;
+  return is_gone ? std::optional(LeaderFault::processes) : std::nullopt;
+}
+
 LeaderProbe probe_result(const Facts& facts, const Memory& memory) noexcept {
   const auto& silence = memory.silence;
   const bool applies = facts.cluster && silence.grant == facts.cluster->term.number;
@@ -94,7 +136,9 @@ LeaderProbe probe_result(const Facts& facts, const Memory& memory) noexcept {
 }
 
 std::uint64_t silent_grant(const Facts& facts, const Memory& memory) noexcept {
-  return probe_result(facts, memory) == LeaderProbe::silent ? memory.silence.grant : 0;
+  if (probe_result(facts, memory) != LeaderProbe::silent) return 0;
+  const auto& silence = memory.silence;
+  return silence.fault != LeaderFault::server || has_no_new_wal(facts) ? silence.grant : 0;
 }
 
 void note_probes(Update& u, const LeaderProbed& event) {
@@ -105,6 +149,7 @@ void note_probes(Update& u, const LeaderProbed& event) {
   }
   silence.grant = event.grant;
   silence.result = event.result;
+  silence.fault = event.fault;
   silence.since = u.now;
   owned(u.memory).silence = std::move(silence);
 }
@@ -125,6 +170,9 @@ void check_silence(Inquiry& s, Writable<Memory> memory) {
   if (!s.unlocked) {
     // The wait for the leader's last answers counts from an observation: see awaits_last_answers().
     if (s.node->observed_at < s.mem.silence.suspected_at) s.observe();
+    if (s.mem.silence.fault == LeaderFault::server &&
+        !s.waits_until(s.node->observed_at + times::observe_changes))
+      s.observe();
     // gather() repeats a failed read.
     if (!has_read_store(s) && s.f.read_failed_at == TimePoint{}) s.read_store();
     if (s.is_voter()) ask_about_silence(s, s.mem.silence);
@@ -138,6 +186,7 @@ void check_silence(Inquiry& s, Writable<Memory> memory) {
   auto silence = s.mem.silence;
   silence.silenced_in = silence.grant;
   silence.silenced_key = *key;
+  silence.silenced_by = silence.fault;
   owned(memory).silence = std::move(silence);
 }
 
@@ -149,9 +198,8 @@ bool is_found_silent(const Situation& s) {
 std::string evidence_of_silence(const Situation& s) {
   std::vector<std::string> names;
   for (const auto& name : confirming_members(s)) names.push_back(name.str());
-  return fmt::format("its machine has been silent for {}ms, for this node and for {}",
-                     s.config.silence_timeout / 1ms,
-                     fmt::join(names, ", "));
+  return fmt::format(
+      "{}, for this node and for {}", to_text(s.mem.silence.fault), fmt::join(names, ", "));
 }
 
 NodeName silenced_leader(const Situation& s) {

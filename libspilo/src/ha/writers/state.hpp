@@ -40,19 +40,23 @@ struct Suspicion {
   bool operator==(const Suspicion&) const = default;
 };
 
-// What a replica's probes of the leader's machine show, with the setting silence_timeout.
+// The part of a leader that has failed.
+enum class LeaderFault { processes, machine, server, disk };
+
+// What a replica's probes of the leader show. Only those of its machine are armed.
 enum class LeaderProbe {
   off,          // this node sends no probes
   arming,       // the machine answers, but not for a ttl yet
   interrupted,  // like `arming`, but probes have failed within the last ttl
   armed,        // the machine has answered for a ttl, so its silence would count
   suspected,    // the latest probes have no answer
-  silent,       // no probe has had an answer for silence_timeout
+  silent,       // no probe has had an answer for silence_timeout, or the leader is stalled
 };
 
 struct Silence {
   std::uint64_t grant = 0;  // Term::number of the probed leader
   LeaderProbe result = LeaderProbe::off;
+  LeaderFault fault = LeaderFault::machine;
   TimePoint since{};         // of `result`
   TimePoint suspected_at{};  // the start of the present or the last suspicion
   // When the first answer of each member to a question of that suspicion has arrived.
@@ -60,6 +64,7 @@ struct Silence {
   // The last grant whose lock has vanished while its holder was silent, and that holder's key.
   std::uint64_t silenced_in = 0;
   Member silenced_key = {};
+  LeaderFault silenced_by = LeaderFault::machine;
   bool operator==(const Silence&) const = default;
 };
 

@@ -1,7 +1,10 @@
 #include "datadir/disk_check.hpp"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <unistd.h>
 
+#include <atomic>
 #include <boost/asio/dispatch.hpp>
 #include <string>
 #include <tuple>
@@ -55,6 +58,28 @@ Async<void> DiskCheck::answers(TimePoint deadline) {
   co_return Error(
       came.error().code(),
       fmt::format("the file system of data_dir {} does not answer", places_.data_dir()));
+}
+
+Async<void> DiskCheck::flushes(TimePoint deadline) {
+  if (!flushing_.expired()) co_return Error(errc::timed_out, "an earlier write still waits");
+  auto flushed = std::make_shared<std::atomic<bool>>(false);
+  flushing_ = flushed;
+  // PostgreSQL removes a file with this prefix after a crash.
+  const auto write = [flushed, path = places_.data_dir() + "/pg_wal/xlogtemp.spilo"] {
+    const int file = ::open(path.c_str(), O_WRONLY | O_CREAT | O_DSYNC | O_CLOEXEC, 0600);
+    if (file < 0) return;
+    ::unlink(path.c_str());
+    *flushed = ::write(file, "", 1) == 1;
+    ::close(file);
+  };
+  const auto work = start_disk_work(background_.executor(), write);
+  if (!work) co_return Error(errc::unavailable, "no thread is left for a write");
+
+  const auto ended = co_await with_deadline(clock_, deadline, wait_for(work));
+  if (ended.has_error()) co_return ended.error();
+  flushing_.reset();
+  if (!*flushed) co_return Error(errc::unavailable, "the disk of the WAL refuses a write");
+  co_return Result<void>{};
 }
 
 void DiskCheck::stop() {

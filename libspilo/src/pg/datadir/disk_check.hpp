@@ -19,6 +19,8 @@ class DiskCheck {
   // Fails with timed_out if a read from the data directory would block. When the disk answers
   // again, the supervisor is told to observe PostgreSQL.
   Async<void> answers(TimePoint deadline);
+  // Fails unless the disk of the WAL flushes a small write by the deadline.
+  Async<void> flushes(TimePoint deadline);
   // Stops waiting for the running check. Otherwise, if the disk never answers, the executor would
   // never run out of work.
   void stop();
@@ -29,6 +31,7 @@ class DiskCheck {
   Background& background_;
   DiskWork looking_;  // null: no check is running
   bool late_look_awaited_ = false;
+  std::weak_ptr<void> flushing_;  // expires when the thread of the last write has ended
 };
 
 }  // namespace spilo::pg

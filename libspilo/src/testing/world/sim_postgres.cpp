@@ -195,6 +195,33 @@ Async<bool> SimPostgres::member_leads(NodeName member, std::string conn_url, Tim
                   "simulated PostgreSQL: asking " + conn_url);
 }
 
+Async<Duration> SimPostgres::ask_leader(std::string conn_url, TimePoint deadline) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
+  const auto address = codec::parse_conn_url(conn_url);
+  const auto* leader = address && servers_.shows_stalls ? servers_.find(address->host) : nullptr;
+  if (leader == nullptr) co_return Error(errc::unsupported);
+
+  auto answer = std::make_shared<SimAnswer<Result<Duration>>>(world_, node_);
+  const std::function<void()> ask = [&server = server_, leader, answer] {
+    const auto is_primary = leader->tells_if_primary(server);
+    if (leader->is_walled_off(server) || (is_primary && !leader->running()))
+      answer->set(Error(errc::unavailable, "its address refuses the connection"));
+    else if (is_primary)
+      answer->set(leader->flush_wait());
+  };
+  world_.after(milliseconds(2), ask);
+  const auto how = co_await await_answer(answer, deadline);
+  if (how == Waited::answered) co_return answer->take();
+  co_return Error(how == Waited::cancelled ? errc::cancelled : errc::timed_out);
+}
+
+Async<void> SimPostgres::test_disk(TimePoint deadline) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
+  if (!server_.faults.disk_hangs) co_return Result<void>{};
+  co_await sleep_until(world_.clock(node_), deadline);
+  co_return Error(errc::timed_out);
+}
+
 Async<void> SimPostgres::step(Step begin, Duration limit, std::string what) {
   doing_ = what;
   auto answer = std::make_shared<SimAnswer<Result<void>>>(world_, node_);

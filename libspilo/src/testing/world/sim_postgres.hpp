@@ -33,6 +33,8 @@ class SimPostgres final : public Postgres {
   Async<bool> listens(std::string conn_url, TimePoint deadline) override;
   Async<bool> leads(std::string conn_url, TimePoint deadline) override;
   Async<bool> member_leads(NodeName member, std::string conn_url, TimePoint deadline) override;
+  Async<Duration> ask_leader(std::string conn_url, TimePoint deadline) override;
+  Async<void> test_disk(TimePoint deadline) override;
   Result<void> kill_now() override;
   void on_change(std::function<void()> wake) override;
   std::string progress() const override { return doing_; }

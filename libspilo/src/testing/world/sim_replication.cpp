@@ -23,6 +23,7 @@ constexpr Duration receiver_heartbeat = seconds(1);
 
 void SimServer::commit(std::uint64_t row) {
   if (!writable() || faults.disk_full) return;
+  if (!waits_for_disk_) waits_for_disk_since_ = world_.now();
   waits_for_disk_ = faults.disk_hangs;
   if (waits_for_disk_) return;
   append(row);

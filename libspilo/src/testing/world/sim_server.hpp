@@ -240,6 +240,9 @@ class SimServer {
   void reset_stream();           // the connection to the upstream breaks
   void hang(Duration how_long);  // the server runs, but answers nothing and commits nothing
   void hang_no_more();
+  Duration flush_wait() const noexcept {
+    return waits_for_disk_ ? world_.now() - waits_for_disk_since_ : Duration{};
+  }
   void disk_works();  // ends ServerFaults::disk_hangs
   void lose_data();   // the disk is empty afterwards; the server is killed
   // Gives the server the name of `member`, although its machine has another name.
@@ -323,6 +326,7 @@ class SimServer {
   bool in_recovery_ = true;
   bool hung_ = false;
   bool waits_for_disk_ = false;  // a commit has begun since the disk hangs
+  TimePoint waits_for_disk_since_{};
   std::uint64_t hang_round_ = 0;
   // A request to stop that the hanging server has not noticed yet.
   std::function<void()> heard_later_;
@@ -375,6 +379,8 @@ class SimServers {
   SimServer& add(std::string name);
   SimServer* find(std::string_view name) noexcept;
   const std::vector<SimServer*>& all() const noexcept { return list_; }
+
+  bool shows_stalls = false;  // the agents can ask the leader's server: see Postgres::ask_leader()
 
  private:
   friend class SimServer;

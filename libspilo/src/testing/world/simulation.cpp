@@ -192,6 +192,7 @@ Simulation::Simulation(Options options)
       watchers_(options_.nodes),
       servers_(world_, network_, watchers_),
       rng_(world_.rng().fork("cluster")) {
+  servers_.shows_stalls = !options_.checks_leases;  // a replaced primary outlives its lock
   truth_.servers = &servers_;
   truth_.book = &book_;
   if (!options_.checks_leases) truth_.promises_broken_until = TimePoint::max();
@@ -265,6 +266,7 @@ ha::Identity Simulation::identity(std::size_t host) const {
   if (options_.sets_defaults.empty())
     id.bootstrap_dcs.set("primary_start_timeout", whole_seconds(options_.primary_start_timeout));
   id.bootstrap_dcs.set("failsafe_mode", options_.failsafe);
+  if (id.sets_defaults && options_.checks_leases) id.bootstrap_dcs.set("silence_timeout", 0);
   id.bootstrap_dcs.set("check_timeline", options_.check_timeline);
   if (!options_.synchronous_mode.empty() && !options_.mode_is_default) {
     id.bootstrap_dcs.set("synchronous_mode", options_.synchronous_mode);
