@@ -40,6 +40,9 @@ namespace {
 //
 // An invalidated physical slot is reported without a position. PostgreSQL 18 keeps the position of a
 // slot that has exceeded idle_replication_slot_timeout.
+//
+// {0} tells whether to read the settings. With a parameter in its place, PostgreSQL would plan each
+// execution again, which takes three times as long as the execution.
 constexpr const char* observation = R"(
 SELECT r.rec,
   current_setting('server_version_num'),
@@ -56,14 +59,14 @@ SELECT r.rec,
         WHEN wait_event = 'RestoreCommand' OR wait_event IS NULL AND
           current_setting('server_version_num')::int < 150000 THEN 'restores'
         ELSE 'replays' END
-      FROM pg_stat_activity WHERE backend_type = 'startup') END,
+      FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup') END,
   pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn(),
   CASE WHEN r.rec THEN pg_is_wal_replay_paused() END,
   to_char(pg_last_xact_replay_timestamp(), 'YYYY-MM-DD HH24:MI:SS.US') ||
     to_char(pg_last_xact_replay_timestamp(), 'TZH:TZM'),
   w.pid, w.status,
   r.rec AND (w.last_msg_send_time <> w.last_msg_receipt_time OR
-    (SELECT wait_event FROM pg_stat_activity WHERE pid = w.pid) = 'WalReceiverMain'),
+    (SELECT wait_event FROM pg_stat_get_activity(NULL) WHERE pid = w.pid) = 'WalReceiverMain'),
   w.written_lsn, w.latest_end_lsn, w.received_tli,
   current_setting('primary_conninfo'), current_setting('primary_slot_name'),
   current_setting('restore_command'),
@@ -84,13 +87,13 @@ SELECT r.rec,
         to_json(s) -> 'two_phase', to_json(s) -> 'failover') END)
     FROM pg_replication_slots s WHERE NOT temporary),
   (SELECT json_object_agg(slot_name, active_pid) FROM pg_replication_slots
-    WHERE active AND wal_status = 'unreserved' AND (SELECT wait_event FROM pg_stat_activity
+    WHERE active AND wal_status = 'unreserved' AND (SELECT wait_event FROM pg_stat_get_activity(NULL)
       WHERE backend_type = 'checkpointer') = 'ReplicationSlotDrop'),
-  CASE WHEN $1::boolean THEN (SELECT json_agg(json_build_object('n', s.name,
+  CASE WHEN {0} THEN (SELECT json_agg(json_build_object('n', s.name,
       'v', current_setting(s.name), 'p', s.pending_restart, 'f',
       CASE WHEN s.pending_restart THEN (SELECT f.setting FROM pg_file_settings f
         WHERE f.name = s.name ORDER BY f.seqno DESC LIMIT 1) END))
-    FROM pg_settings s WHERE s.name = ANY ($2::text[]) OR (s.pending_restart AND
+    FROM pg_settings s WHERE s.name = ANY ($1::text[]) OR (s.pending_restart AND
       s.name <> 'data_directory' AND
       (r.rec OR s.name !~ '^(recovery_target|restore_command|primary_)'))) END,
   pg_conf_load_time(),
@@ -100,12 +103,12 @@ SELECT r.rec,
   NOT r.rec AND NOT EXISTS (SELECT FROM pg_stat_get_activity(NULL)
     WHERE backend_type = 'walwriter' AND
       backend_start NOT BETWEEN clock_timestamp() - interval '3 s' AND clock_timestamp()),
-  CASE WHEN $1::boolean THEN (SELECT lower(setting) FROM pg_file_settings
+  CASE WHEN {0} THEN (SELECT lower(setting) FROM pg_file_settings
     WHERE name = 'synchronous_commit' AND error IS NULL ORDER BY seqno DESC LIMIT 1) END,
   r.rec AND current_setting('recovery_min_apply_delay') <> '0',
   lower(current_setting('synchronized_standby_slots', true)),
   current_setting('sync_replication_slots', true) = 'on',
-  CASE WHEN $1::boolean THEN EXISTS (SELECT FROM pg_settings WHERE name = 'spilo.module') END
+  CASE WHEN {0} THEN EXISTS (SELECT FROM pg_settings WHERE name = 'spilo.module') END
 FROM (SELECT pg_is_in_recovery() AS rec OFFSET 0) r LEFT JOIN pg_stat_wal_receiver w ON true)";
 
 enum Column : std::size_t {
@@ -245,13 +248,13 @@ Async<void> Observer::ask_connection(Connection* connection, NodeView* view, Tim
     names += (names.size() > 1 ? "," : "") + name;
   names += "}";
 
-  std::vector<std::string> params;
-  params.emplace_back(with_settings ? "t" : "f");
-  params.push_back(names);
+  const std::vector<std::string> params{names};
+  const char* statement = with_settings ? "observe_settings" : "observe";
+  const auto sql = fmt::format(observation, with_settings);
 
   Result<Rows> rows = Error(errc::unavailable);
   for (int attempt = 0; attempt < 2; ++attempt) {
-    rows = co_await connection->query_prepared("observe", observation, params, deadline);
+    rows = co_await connection->query_prepared(statement, sql, params, deadline);
     // Try the statement twice: it fails if the recovery ends while the server computes the columns.
     if (rows.has_value() || !connection->usable()) break;
   }
