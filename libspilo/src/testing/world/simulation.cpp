@@ -266,7 +266,8 @@ ha::Identity Simulation::identity(std::size_t host) const {
   if (options_.sets_defaults.empty())
     id.bootstrap_dcs.set("primary_start_timeout", whole_seconds(options_.primary_start_timeout));
   id.bootstrap_dcs.set("failsafe_mode", options_.failsafe);
-  if (id.sets_defaults && options_.checks_leases) id.bootstrap_dcs.set("silence_timeout", 0);
+  if (id.knows(Feature::replication_defaults) && options_.checks_leases)
+    id.bootstrap_dcs.set("silence_timeout", 0);
   id.bootstrap_dcs.set("check_timeline", options_.check_timeline);
   if (!options_.synchronous_mode.empty() && !options_.mode_is_default) {
     id.bootstrap_dcs.set("synchronous_mode", options_.synchronous_mode);
