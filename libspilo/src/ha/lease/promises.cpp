@@ -44,10 +44,9 @@ bool may_ask(Inquiry& s) {
   const bool granted_to_us =
       s.mem.last_term.number == s.cluster->term.number || s.cluster->leader->session == s.f.session;
   if (!granted_to_us) return false;
-  const bool is_stalled = s.lock_held && server::may_be_replaced_for_stall(s);
-  if (is_stalled || (s.store_speaks() && !has_lost_session(s))) {
+  if (s.store_speaks() && !has_lost_session(s)) {
     // While the store answers, ask the other members for promises only if a renewal of the lease is
-    // overdue. The same holds during a stall, because a promise would prevent the failover.
+    // overdue.
     const auto overdue = s.f.session_valid_until - s.f.watchdog_margin -
                          times::left_if_renewed(s.lease_length - s.f.watchdog_margin);
     if (!s.lock_held) return false;

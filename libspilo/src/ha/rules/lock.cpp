@@ -289,6 +289,14 @@ bool replace_old_grant(Plan& plan) {
       old.holder.str());
 }
 
+// Whether the standbys may have revoked the lock because this server or its disk hangs.
+bool is_stalled(const Situation& s) {
+  if (s.paused || s.restored || !s.cluster->sync.gated) return false;
+  const auto since = s.mem.disk_waits_since;
+  return s.node->process == NodeView::Process::hung ||
+         (since != TimePoint{} && s.node->observed_at >= since + times::stalled_leader / 4);
+}
+
 bool reclaim_lock(Plan& plan) {
   if (!plan.unlocked || !plan.writable || !plan.mem.was_primary) return false;
   if (plan.now >= plan.deadline.value_or(TimePoint{}) && !plan.paused) return false;
@@ -302,7 +310,7 @@ bool reclaim_lock(Plan& plan) {
     return plan.say("ending PostgreSQL at once: the lock was granted to {} after us",
                     plan.cluster->term.holder.str());
   }
-  if (server::may_be_replaced_for_stall(plan) && !lease::leads_without_key(plan)) {
+  if (is_stalled(plan) && !lease::leads_without_key(plan)) {
     plan.kill("it is stalled, and has lost its lock");
     server::give_up_server(plan, plan.memory);
     return plan.say(

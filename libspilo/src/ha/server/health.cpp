@@ -119,13 +119,6 @@ bool role_is_assumed(const Situation& s) {
          s.node->data_dir == NodeView::DataDir::unusable;
 }
 
-bool may_be_replaced_for_stall(const Situation& s) {
-  if (s.node == nullptr || s.paused || s.restored || !s.cluster->sync.gated) return false;
-  const auto since = s.mem.disk_waits_since;
-  return s.node->process == NodeView::Process::hung ||
-         (since != TimePoint{} && s.node->observed_at >= since + times::stalled_leader / 4);
-}
-
 bool may_be_writable(const ServerFacts& facts) noexcept {
   if (facts.task) {
     const auto& task = facts.task->task;

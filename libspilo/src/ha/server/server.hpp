@@ -24,8 +24,6 @@ void note_server_url(Update& u);
 // Whether this server only counts as a primary because the disk has told a new agent nothing about
 // it yet. If the server led before, its lease ends it: see lease_over().
 bool role_is_assumed(const Situation& s);
-// Whether the standbys may revoke this leader's lock, because its server or its disk hangs.
-bool may_be_replaced_for_stall(const Situation& s);
 // Whether the server is a primary, or a running task can make it one at any moment.
 bool may_be_writable(const ServerFacts& facts) noexcept;
 // Whether a server that this agent can't find may still accept writes under the lock of the agent's
