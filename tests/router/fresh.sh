@@ -158,6 +158,7 @@ measure_readers() {
 }
 step_fresh_costs() {
   local writers stale fresh share rate cost stale_rate RATE SHARE COST
+  local -x PGBENCH_RANDOM_SEED=${SEED:-1}
   need sql "$LEADER" 'GRANT CREATE ON SCHEMA public TO app'
   need "$PG_BIN/pgbench" -iq -h 127.0.0.1 -p 6434 2>"$WORK/last.log"
   soon reads_from_replicas
@@ -165,15 +166,16 @@ step_fresh_costs() {
   writers=$HELPER stale=$(median_read unlimited) fresh=$(median_read 0)
   measure_readers 6435 0 -R 500 && share=$SHARE
   kill "$writers"
-  say "at 500 writes a second: a median read takes $fresh µs, a stale one $stale µs;" \
-    "replicas serve $share % of the reads of 64 clients"
+  show_ratio "$fresh" "$stale" µs 'a fresh read at 500 writes a second, against a stale one'
+  say "replicas serve $share % of the reads of 64 clients at 500 writes a second"
 
   soon is 0 sum_metric 1 read_late
   measure_readers 6435 0 && rate=$RATE cost=$COST
   measure_readers 6435 unlimited && stale_rate=$RATE
   measure_readers 6434 0
-  say "64 clients without writers: $rate reads a second, $stale_rate stale ones;" \
-    "a read costs the primary $cost ns, and $COST ns if it runs there"
+  show_ratio $((10 ** 9 / rate)) $((10 ** 9 / stale_rate)) ns \
+    'the interval of fresh reads from 64 clients without writers, against stale ones'
+  show_ratio "$cost" "$COST" ns "the primary's CPU time for a fresh read, against a read that runs there"
   [ -z "$STRICT" ] || need test $((fresh - stale)) -le 500 -a "$share" -ge 95 \
     -a $((10 * cost)) -le "$COST" -a $((100 * rate)) -ge $((80 * stale_rate))
 }

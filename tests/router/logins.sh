@@ -1,6 +1,8 @@
 # Sourced by story.sh: who gets in, and what the servers know of the client. logins.py plays the
 # clients, which have the addresses 10.77.0.200 to 10.77.0.219.
 
+BY_LDAP='ldap ldapserver=10.77.0.2 ldapport=1389 ldapprefix="cn=" ldapsuffix=",dc=test"'
+
 check_logins() { CLIENTS=logins.py check_sessions "$1"; }
 add_client_addresses() {
   local at
@@ -45,7 +47,6 @@ enforce_rules() {
 }
 
 step_node_rules() {
-  local directory='ldap ldapserver=10.77.0.2 ldapport=1389 ldapprefix="cn=" ldapsuffix=",dc=test"'
   add_client_addresses
   signed_certificate tester tester
   certificate other_ca other
@@ -58,7 +59,7 @@ step_node_rules() {
     'hostssl all tester 10.77.0.201/32 reject' \
     'hostnossl all tester 10.77.0.202/32 reject' \
     'host template1 tester 10.77.0.203/32 reject' \
-    "host all tester 10.77.0.204/32 $directory" \
+    "host all tester 10.77.0.204/32 $BY_LDAP" \
     'host all tester 10.77.0.205/32 md5' \
     'host all tester 10.77.0.206/32 trust' \
     'hostssl all tester 10.77.0.207/32 scram-sha-256 clientcert=verify-ca' \
@@ -73,8 +74,17 @@ step_node_rules() {
   use_node_rules
 }
 
+start_balancer() { # start_balancer [LINE…]: the recipe of the manual, before router 3, and further lines
+  recipe 'listen routers' | sed '/server r2/d; s/10.77.0.11:6434/127.0.0.1:7003 source 10.77.0.219/
+    s/check port/check addr 127.0.0.3 port/' >"$WORK/haproxy.cfg"
+  printf '%s\n' "$@" >>"$WORK/haproxy.cfg"
+  helper haproxy haproxy -f "$WORK/haproxy.cfg"
+  BALANCER=$HELPER
+  soon app 1 5000 'SELECT 1'
+}
+
 step_router_rules() {
-  local haproxy bound='host=127.0.0.1 port=6434 channel_binding=require'
+  local bound='host=127.0.0.1 port=6434 channel_binding=require'
   add_client_addresses
   signed_certificate member member
   as_superuser "CREATE ROLE staff; CREATE ROLE team IN ROLE staff; CREATE ROLE banned"
@@ -84,14 +94,10 @@ step_router_rules() {
     host all app 192.0.2.9/32 reject; host all app 127.0.0.0/8 password
     host all app all scram-sha-256; host all +staff samenet scram-sha-256"
   start_own_router 4 "CAFILE=$WORK/ca.crt" 'ACCESS=hostssl all all all md5 clientcert=verify-full'
-  recipe 'listen routers' | sed '/server r2/d; s/10.77.0.11:6434/127.0.0.1:7003 source 10.77.0.219/
-    s/check port/check addr 127.0.0.3 port/' >"$WORK/haproxy.cfg"
-  helper haproxy haproxy -f "$WORK/haproxy.cfg"
-  haproxy=$HELPER
-  soon app 1 5000 'SELECT 1'
+  start_balancer
   check_logins router_rules
   need logged 3 'role "app", database "postgres", method scram-sha-256 with channel binding, TLS'
-  kill "$haproxy"
+  kill "$BALANCER"
   stop_own_router 3
   stop_own_router 4
 }
@@ -113,14 +119,13 @@ count_sessions() { # count_sessions PATTERN
 }
 
 step_audit() {
-  local directory='ldap ldapserver=10.77.0.2 ldapport=1389 ldapprefix="cn=" ldapsuffix=",dc=test"'
   local library=$pgaudit_root/usr/lib/postgresql/15/lib/pgaudit.so
   command -v slapd >/dev/null || missing_from_debian slapd
   [ -f "$library" ] || missing_from_debian pgaudit
   add_client_addresses
   start_directory first
   as_superuser "CREATE ROLE tester LOGIN; CREATE ROLE reader ROLE tester"
-  use_node_rules "hostssl all tester 10.77.0.0/24 $directory"
+  use_node_rules "hostssl all tester 10.77.0.0/24 $BY_LDAP"
   configure -p "shared_preload_libraries=$library" -p pgaudit.log=all -p 'log_line_prefix="[%h] "'
   operate restart --force --rolling
   start_own_router 3 'ACCESS=hostssl all all all password'

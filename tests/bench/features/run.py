@@ -21,6 +21,13 @@ from table import Row, print_table
 OPTIONAL_PROGRAMS = ("etcdctl", "patronictl", "pgbackrest")
 # These features have their own script and table. The words stand between the binaries and the seed.
 SCRIPTS: dict[str, list[str]] = {"router": ["--seed"], "restore": []}
+# These are steps of the router's story, with the count of `--smallest` and the usual one.
+ROUTER_STEPS = {
+    "logins": ("login_costs", 1, 7),
+    "fresh-reads": ("fresh_costs", 2, 20),
+    "replays": ("replay_costs", 1, 4),
+}
+SKIPPED = 77
 
 
 def lacks_baseline(feature: Feature) -> str:
@@ -83,9 +90,20 @@ def run_script(name: str, options: argparse.Namespace) -> bool:
     return subprocess.run(command, check=False).returncode == 0
 
 
+def run_router_steps(names: list[str], options: argparse.Namespace) -> bool:
+    print(f"\n{', '.join(names)}", flush=True)
+    steps = [
+        f"{step}={smallest if options.smallest else usual}"
+        for step, smallest, usual in (ROUTER_STEPS[name] for name in names)
+    ]
+    story = [HERE.parents[1] / "router/story.sh", options.binaries, "etcd", "strict_mode"]
+    status = subprocess.run([*story, f"seed={options.seed}", *steps], check=False).returncode
+    return status in (0, SKIPPED)
+
+
 def parse_options() -> argparse.Namespace:
     names = [feature.name for feature in FEATURES]
-    all_names = [*names, *SCRIPTS]
+    all_names = [*names, *SCRIPTS, *ROUTER_STEPS]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binaries", type=lambda text: Path(text).absolute(), help="e.g. build/bin")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
@@ -103,9 +121,10 @@ def main() -> None:
     options = parse_options()
     print(f"seed {options.seed}", flush=True)
     by_input = defaultdict(list)
+    chosen = [one for one in FEATURES if one.name in options.only]
     with tempfile.TemporaryDirectory() as scratch:
-        callers, skipped = find_callers(options.binaries, Path(scratch))
-        for feature in (one for one in FEATURES if one.name in options.only):
+        callers, skipped = find_callers(options.binaries, Path(scratch)) if chosen else ({}, {})
+        for feature in chosen:
             reason = lacks_baseline(feature)
             if reason and feature.input.backups:
                 skipped[feature.name] = reason
@@ -119,7 +138,11 @@ def main() -> None:
         print_table(rows)
     for what, reason in skipped.items():
         print(f"skipped: {what}: {reason}")
-    if failed := [one for one in SCRIPTS if one in options.only and not run_script(one, options)]:
+    failed = [one for one in SCRIPTS if one in options.only and not run_script(one, options)]
+    steps = [one for one in ROUTER_STEPS if one in options.only]
+    if steps and not run_router_steps(steps, options):
+        failed += steps
+    if failed:
         sys.exit(f"failed: {', '.join(failed)}")
 
 
