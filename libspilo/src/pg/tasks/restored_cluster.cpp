@@ -408,7 +408,7 @@ Async<void> PgController::Impl::wait_until_recovered() {
       co_return Error(errc::timed_out,
                       "the restored cluster does not come to the end of its recovery");
     co_await sleep_until(clock, clock.now() + pause);
-    pause = std::min<Duration>(pause * 2, 200ms);
+    pause = std::min<Duration>(pause + 1ms, 200ms);
   }
 }
 
