@@ -3,10 +3,12 @@
 
 #include <doctest/doctest.h>
 #include <fmt/format.h>
+#include <sys/syscall.h>
 
 #include <filesystem>
 
 #include "backup/tool/scratch.hpp"
+#include "backup/tool/system_calls.hpp"
 #include "backup/tool/verify_schedule.hpp"
 #include "model/verification.hpp"
 #include "unit/config_texts.hpp"
@@ -152,4 +154,16 @@ TEST_CASE("verify: the streaming replicas take turns, and only one runs") {
   record.running = true;
   view.members[2].backup.set(spilo::verification_key, record.document());
   CHECK(next(due + 30000).empty());
+}
+
+TEST_CASE("restore: a command that skips fsync gets a success without the call") {
+  // The kernel refuses fsync() for this device.
+  const auto status_of_sync = [](const common::Launch& how) {
+    return common::wait_for(common::start_process({"sync", "/dev/null"}, how),
+                            std::chrono::minutes(1));
+  };
+  CHECK(status_of_sync({.prepare = [] {
+          if (!backup::replace_system_call(SYS_fsync, 0)) ::_exit(0);  // an emulator has no seccomp
+        }}) == 0);
+  CHECK(status_of_sync({}) != 0);
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # restore.sh BIN [SEED]: the time of `spilo-backup restore --time`, against pgBackRest with its
 # defaults and pg_ctl. Both restore the same backup, and take turns. Defaults: ROUNDS=3 WAL_MB=800.
+# SMALLEST=1 ends after the first row.
 set -euo pipefail
 source "$(dirname "$0")/../../examples/postgres_programs.sh"
 PG_BIN=${PG_BIN:-$(postgres_programs)}
@@ -98,10 +99,20 @@ compare() { # compare NAME: restores the present state, without a commit that fo
 
 echo "seed $seed"
 until_true test -e repository/bench/backup/main/latest
+back_up_and_write() {
+  run spilo-backup -c node.yml now --type full >/dev/null
+  run pgbench -n -t 200 --random-seed="$seed" &>/dev/null
+}
+run pgbench -iq -I dtp 2>/dev/null
+sql "INSERT INTO pgbench_branches VALUES (1, 0);
+  INSERT INTO pgbench_accounts SELECT n, 1, 0, '' FROM generate_series(1, 20000) n"
+back_up_and_write
+compare "3 MB of rows"
+[ -z "${SMALLEST:-}" ] || exit 0
+
 run pgbench -iq -s 5 2>/dev/null
-run spilo-backup -c node.yml now >/dev/null
-run pgbench -n -t 200 --random-seed="$seed" &>/dev/null
-compare "little WAL"
+back_up_and_write
+compare "75 MB of rows"
 
 # Each transaction changes 1,000 rows in a random place.
 printf '%s\n' '\set first random(1, 499000)' \

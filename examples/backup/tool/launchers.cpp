@@ -1,17 +1,14 @@
 #include "backup/tool/launchers.hpp"
 
 #include <fmt/format.h>
-#include <linux/filter.h>
-#include <linux/seccomp.h>
-#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
 #include <cerrno>
-#include <cstddef>
 #include <cstring>
 #include <filesystem>
 
+#include "backup/tool/system_calls.hpp"
 #include "common/system/failure.hpp"
 #include "common/system/files.hpp"
 #include "config/archiving.hpp"
@@ -52,14 +49,7 @@ std::string write_launcher(const std::string& directory,
 }
 
 void become_without_connections(const Words& command) {
-  sock_filter rules[] = {{BPF_LD | BPF_W | BPF_ABS, 0, 0, offsetof(seccomp_data, nr)},
-                         {BPF_JMP | BPF_JEQ | BPF_K, 0, 1, SYS_connect},
-                         {BPF_RET | BPF_K, 0, 0, SECCOMP_RET_ERRNO | EPERM},
-                         {BPF_RET | BPF_K, 0, 0, SECCOMP_RET_ALLOW}};
-  const sock_fprog filter{std::size(rules), rules};
-  if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 &&
-      ::prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) == 0)
-    become(command);
+  if (replace_system_call(SYS_connect, EPERM)) become(command);
   fmt::print(stderr,
              "the copy can't be kept from other servers, because seccomp fails: {}\n",
              std::strerror(errno));

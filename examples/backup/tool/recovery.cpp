@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <signal.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include <algorithm>
@@ -17,6 +18,7 @@
 #include "backup/engine/settings.hpp"
 #include "backup/engine/tools.hpp"
 #include "backup/engine/wal.hpp"
+#include "backup/tool/system_calls.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "common/system/failure.hpp"
 #include "common/system/files.hpp"
@@ -41,6 +43,11 @@ namespace fs = std::filesystem;
 
 constexpr auto watch_pace = 100ms;
 constexpr auto replay_pace = 5ms;  // the server may wait this long for a prefetched segment
+
+// pgBackRest waits for the disk after each file, which takes most of the time of a small copy. Up to
+// this size, one pass over all files follows the copy instead. A larger copy lasts so long that the
+// kernel could forget a failed write before that pass.
+constexpr std::int64_t small_backup_bytes = 256 << 20;
 
 // The backup has the configuration of a running cluster. These arguments win over its files.
 constexpr const char* private_server_settings[] = {
@@ -158,7 +165,7 @@ Recovery::Recovery(const NodeBackups& node,
   auto server = node.plan.server;
   server.run_dir = directory_;
   server.data_dir = data_dir();
-  write_or_throw(options_.config, plan_backups(node.plan.options, server).plan.own.conf);
+  write_or_throw(options_.config, plan_backups(node.plan.options, server).plan.own.conf, unsynced);
   resolve_target(target, options_, directory_ + "/search");
   plan_ = plan_restore(options_);
   compare_repository();
@@ -192,16 +199,21 @@ std::string Recovery::program(const std::string& name) const {
   return fs::path(bin_dir_) / (named == names.end() ? name : named->second);
 }
 
-Outcome Recovery::run_watched(const Words& command) {
+Outcome Recovery::run_watched(const Words& command, bool skips_fsync) {
   const spilo::FileDescriptor output(::memfd_create("output", MFD_CLOEXEC));
   Launch how{.output = output.get(), .ends_with_parent = true};
   // A role's own settings must not limit a session, and no event trigger may run.
   how.environment["PGOPTIONS"] =
       spilo::internal_session_options(data_major(data_dir())) +
       " -c default_transaction_read_only=off -c session_replication_role=replica";
+  // Without seccomp, the command is only slower.
+  if (skips_fsync) how.prepare = [] { replace_system_call(SYS_fsync, 0); };
   tool_ = start_process(command, how);
   std::optional<int> status;
-  while (tool_ > 0 && !(status = wait_for(tool_, watch_pace))) watch();
+  while (tool_ > 0 && !(status = wait_for(tool_, prefetch_ ? replay_pace : watch_pace))) {
+    if (prefetch_) prefetch_->advance();
+    watch();
+  }
   tool_ = 0;
   return {status && WIFEXITED(*status) ? WEXITSTATUS(*status) : -1,
           read_text(fmt::format("/proc/self/fd/{}", output.get()))};
@@ -282,19 +294,25 @@ void Recovery::copy_backup() {
   for (auto& word : database_arguments()) arguments.push_back(std::move(word));
   arguments.emplace_back("restore");
   fmt::print("{}\n", restore_sentence(options_, plan_.route));
-  const auto copied = run_watched(pgbackrest(options_.config, arguments));
+  const bool is_small = plan_.route.backup.size <= small_backup_bytes;
+  const auto copied = run_watched(pgbackrest(options_.config, arguments), is_small);
   if (!copied.ok())
     fail("the backup {} can't be restored: {}", plan_.route.backup.label, copied.words());
-  prepare_wal();
+  start_prefetch();
+  if (is_small) write_to_disk();
+  find_end();
 }
 
-// Begins to fetch the WAL, and finds the position at which the recovery ends.
-void Recovery::prepare_wal() {
+void Recovery::start_prefetch() {
   const auto size = or_throw(spilo::pg::read_control_file(data_dir())).wal_segment_size;
   const bool is_offline = plan_.route.backup.first_wal.empty();
   prefetch_.emplace(
       options_.config, is_offline ? Words() : segments_on(plan_.archive, plan_.route, size), size);
+  prefetch_->advance();
+}
 
+// Finds the position at which the recovery ends.
+void Recovery::find_end() {
   const auto fetch = segment_fetcher(options_.config, data_dir());
   const auto end = pin_recovery_target(options_, plan_, [&](const std::string& name) {
     const auto path = prefetch_->peek(name);
@@ -306,8 +324,8 @@ void Recovery::prepare_wal() {
 void Recovery::prepare_server() {
   // The recovery ends where the archive ended before the check of the tablespaces.
   const RecoveryFiles files(options_.config);
-  write_or_throw(files.last, last_segment(plan_.archive, plan_.route.timeline));
-  if (target_.until_gap) write_or_throw(files.ends_at_gap, "");
+  write_or_throw(files.last, last_segment(plan_.archive, plan_.route.timeline), unsynced);
+  if (target_.until_gap) write_or_throw(files.ends_at_gap, "", unsynced);
 
   // The first value applies if the node keeps its configuration outside of the data directory.
   const auto control = or_throw(spilo::pg::read_control_file(data_dir()));
@@ -317,10 +335,11 @@ void Recovery::prepare_server() {
       fmt::format("wal_log_hints = {}\n{}",
                   control.wal_log_hints,
                   spilo::pg::conf_line("include_if_exists",
-                                       fmt::format("{}/{}.conf", data_dir(), base_name))));
+                                       fmt::format("{}/{}.conf", data_dir(), base_name))),
+      unsynced);
   raise_limits();
-  write_or_throw(directory_ + "/recovery.hba", "local all all trust\n");
-  write_or_throw(directory_ + "/recovery.ident", "");
+  write_or_throw(directory_ + "/recovery.hba", "local all all trust\n", unsynced);
+  write_or_throw(directory_ + "/recovery.ident", "", unsynced);
 }
 
 // The replay writes the primary's values into the control file. Returns true if one has risen.
@@ -491,7 +510,10 @@ std::string Recovery::replay() {
       saved.is_object() && libraries_.apply_to(saved, use_ == Use::in_place))
     write_or_throw(saved_settings_file(data_dir()), spilo::json::dump(saved));
 
-  const auto begun = ask("SELECT pg_walfile_name(pg_current_wal_lsn())").substr(0, 8);
+  const auto reached = ask(
+      "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || coalesce(to_char("
+      "pg_last_xact_replay_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US+00'), '')");
+  const auto begun = reached.substr(0, 8), commit = reached.substr(begun.size());
   const auto forks = parse_forks(read_text(fmt::format("{}/pg_wal/{}.history", data_dir(), begun)));
   if (forks.empty()) fail("the restored server has begun no new timeline");
   const auto& end = forks.back();
@@ -507,9 +529,6 @@ std::string Recovery::replay() {
   if (!target_.databases.empty()) keep_named_databases();
   if (options_.has_target()) check_invalid_databases();
 
-  const auto commit =
-      ask("SELECT to_char(pg_last_xact_replay_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD "
-          "HH24:MI:SS.US+00')");
   return fmt::format(
       "recovered timeline {} up to {}",
       end.parent,
@@ -524,6 +543,10 @@ void Recovery::stop() {
   const auto control = spilo::pg::read_control_file(data_dir());
   if (!control || !control->shut_down())
     fail("the restored server did not shut down cleanly; see {}", log_file());
+  write_to_disk();
+}
+
+void Recovery::write_to_disk() {
   if (use_ == Use::test) return;
   // Unlike syncfs() before Linux 5.8, this reports a failed write. It includes pg_wal and tablespaces.
   if (const auto synced = run_program("initdb", {"--sync-only", "-D", data_dir()}); !synced.ok())

@@ -61,11 +61,13 @@ class Recovery {
 
  private:
   void compare_repository() const;
-  common::Outcome run_watched(const common::Words& command);
+  common::Outcome run_watched(const common::Words& command, bool skips_fsync = false);
+  void write_to_disk();
   void protect_tablespaces() const;
   std::string claim(std::string place) const;
   common::Words tablespace_arguments() const;
-  void prepare_wal();
+  void start_prefetch();
+  void find_end();
   void prepare_server();
   common::Words server_command() const;
   bool raise_limits();

@@ -87,16 +87,17 @@ void make_directory(const std::string& path) {
 // A recovery reaches its target only if the archive has a later commit. So this function commits an empty
 // transaction on the first cluster's primary, and waits until it is archived.
 bool archive_newest_wal(const Server& server) {
-  const auto address = run(spiloctl(server.node_file, {"dsn"}), 20s);
-  if (!address.ok()) return false;
-
   set_login(server);
   const auto ask = [&](const std::string& target, const std::string& query) {
     const auto answer = run(psql(server, target, query), 20s);
     return answer.ok() ? answer.last_line() : std::string();
   };
   auto target = local_target(server);
-  if (ask(target, "SELECT pg_is_in_recovery()") != "f") target += " " + address.last_line();
+  if (ask(target, "SELECT pg_is_in_recovery()") != "f") {
+    const auto address = run(spiloctl(server.node_file, {"dsn"}), 20s);
+    if (!address.ok()) return false;
+    target += " " + address.last_line();
+  }
   const auto file =
       ask(target,
           "BEGIN; SET LOCAL synchronous_commit = local; SELECT txid_current(); COMMIT; "

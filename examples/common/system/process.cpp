@@ -60,6 +60,7 @@ pid_t start_process(const Words& command, const Launch& how) {
   ::dup2(how.output, STDOUT_FILENO);
   ::dup2(how.output, STDERR_FILENO);
   for (const auto& [name, value] : how.environment) ::setenv(name.c_str(), value.c_str(), 1);
+  if (how.prepare) how.prepare();
   become(command);
 }
 

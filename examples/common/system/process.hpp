@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <chrono>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -21,6 +22,7 @@ struct Launch {
   int output = STDOUT_FILENO;  // gets standard output and standard error
   bool own_session = false;    // a signal to the process group reaches the program's children, too
   bool ends_with_parent = false;
+  std::function<void()> prepare = nullptr;  // runs in the new process, before the program
 };
 
 // Starts a program and returns its process id, or -1 if no process could be created.
