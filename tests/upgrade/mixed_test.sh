@@ -20,6 +20,7 @@ case $2 in
 esac
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
+source "$here/logins.sh"
 
 ctl() { as_user "$BIN/spiloctl" -c "$WORK/n1.yml" "$@" </dev/null; }
 start() { if [ "$1" = n1 ]; then start_n1; else node_start "$1"; fi; }
@@ -51,6 +52,7 @@ fail_over() { # fail_over NODE: makes this node the leader, and kills it
 
 SCENARIO=start
 cluster_create n1 n2 n3
+[ "$neighbour" = patroni ] || admit_router of-routers
 start n2
 need "n2 leads" soon leader_is n2
 start n1
@@ -60,8 +62,10 @@ count=1
 [ "$mode" = quorum ] || count=2
 need "a synchronous mode" ctl edit-config --force -q -s "synchronous_mode=$mode" -s "synchronous_node_count=$count"
 need "both standbys are synchronous" soon all_vote
+[ "$neighbour" = patroni ] || start_logins "$old" "$BIN"
 began=$(now)
 writer_start --timeout-ms 60000 --pause-us 30000 --probe-us 50000
 fail_over n2
 fail_over n1
+stop_logins
 exit $failed

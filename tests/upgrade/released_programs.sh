@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# released_programs.sh CACHE_DIR COMMIT: prints a directory with spilod, spilo-guard and spiloctl of that release. Builds them from the git history,
-# unless they are in CACHE_DIR, or SPILO_RELEASED_BIN names such a directory. PROGRAMS names further programs.
+# released_programs.sh CACHE_DIR COMMIT: prints a directory with the programs of that release. Builds them from the git history,
+# unless they are in CACHE_DIR, or SPILO_RELEASED_BIN names such a directory.
 # Exit status 77 (skipped): there is no such history.
 set -euo pipefail
 source "$(dirname "$0")/../support/skip.sh"
 commit=$2
 source=$(cd "$(dirname "$0")/../.." && pwd)
-read -ra further <<<"${PROGRAMS:-}"
-bin=${SPILO_RELEASED_BIN:-$1/$commit${PROGRAMS:+-${PROGRAMS// /-}}}
+further=(spilo-backup spilo-router spilo-setup)
+bin=${SPILO_RELEASED_BIN:-$1/release-$commit}
 
 # Several tests can need the same release at the same time.
 exec 9<"$1"

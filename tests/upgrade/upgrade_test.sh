@@ -8,6 +8,7 @@ new=$(realpath "$BIN")
 old=$("$here/released_programs.sh" "$3" "$4") || exit
 source "$here/../../examples/cluster.sh"
 source "$here/../integration/checks.sh"
+source "$here/logins.sh"
 
 ctl() { as_user "$1/spiloctl" -c "$WORK/n1.yml" "${@:2}" </dev/null; } # ctl PROGRAMS ARGUMENT…
 step() { SCENARIO=$1 && say "== $1 (${SECONDS}s)"; }
@@ -77,6 +78,7 @@ has_history() { history=$(timelines "$old") && [ "$(wc -l <<<"$history")" = 2 ];
 
 step "a cluster of the release"
 cluster_create n1 n2 n3
+admit_router of-routers
 start_agent "$old" n1
 need "n1 leads" soon leader_is n1
 start_agent "$old" n2
@@ -84,6 +86,7 @@ start_agent "$old" n3
 need "all replicas stream" soon replicas_stream
 need "a configuration" ctl "$old" edit-config --force -q -s synchronous_mode=quorum -s slots.reader.type=physical -p work_mem=7MB
 need "a table" sql n1 "create table notes as select id, md5(id::text) as note from generate_series(1, 10000) as id"
+start_logins "$old" "$new"
 began=$(now)
 writer_start --timeout-ms 60000 --pause-us 30000 --probe-us 50000
 switch_to "$old" n2
@@ -97,7 +100,7 @@ step "upgrade in a pause"
 replace_in_pause "$old" "$new"
 is_whole "$new"
 need_module() { [ "$(ctl "$new" list | grep -c 'spilo.module: off->on')" = 3 ]; }
-check "each server needs a restart for the module" soon need_module
+has_module "$old" || check "each server needs a restart for the module" soon need_module
 
 step "back in a pause"
 replace_in_pause "$new" "$old"
@@ -114,6 +117,7 @@ switch_to "$new" n2
 replace_agents "$new" n3
 is_whole "$new"
 check "the numbers of the grants continue" test "$(grant)" -ge $((granted + 3))
+stop_logins
 
 # Without the store, the new version has only the files that the release has left in the data directories.
 step "upgrade of a stopped cluster whose store is lost"
