@@ -81,8 +81,7 @@ files_and_processes() {
 # step_released_package COMMIT: dpkg replaces the package of that release under a running cluster.
 step_released_package() {
   local old n before
-  old=$(PROGRAMS='spilo-backup spilo-router spilo-setup' \
-    "$top/tests/upgrade/released_programs.sh" "$bin/../tests/upgrade" "$1") || exit
+  old=$("$top/tests/upgrade/released_programs.sh" "$bin/../tests/upgrade" "$1") || exit
   package_of_release "$1" "$old"
   (cd "$bin/.." && cpack -G DEB -D CPACK_COMPONENTS_ALL=programs -B "$work/new" >/dev/null)
   mv new/spilo_*.deb new.deb
