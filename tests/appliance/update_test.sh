@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # update_test.sh SOURCE_DIR BUILD_DIR: up.sh takes over the volumes and the .env of release 0.4.
-# It then gives the nodes a new image, while sessions of the router go on.
+# It then gives the nodes a new image, while sessions and logins of the router go on.
 set -euo pipefail
 # shellcheck source=podman.sh
 source "$1/tests/appliance/podman.sh"
@@ -53,11 +53,17 @@ session 6434 "INSERT INTO orders
 writer=$!
 session 6435 "SHOW app.step" &
 reader=$!
+while [ ! -e "$work/stop" ]; do
+  PGCONNECT_TIMEOUT=120 psql -p 6434 -Xc '' || exit
+  read -rt 0.5 <> <(:) || true
+done >"$work/logins.log" 2>&1 &
+logins=$!
 for port in 6434 6435; do until_true 180 logged "$port" '^1$'; done
 ./up.sh || die "up.sh fails"
 touch "$work/stop"
 wait "$writer" || die "the writer has got an error"
 wait "$reader" || die "the reader has got an error"
+wait "$logins" || die "a login has failed"
 until_true 180 is "$(wc -l <"$work/6434.log")" sql 6434 'SELECT count(*) - 1 FROM orders'
 for node in n1 n2 n3; do
   is yes shown "$node" '{{.Config.Labels.new}}' || die "$node has the old image"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# released_test.sh BUILD_DIR: releases of the charts 0.3 and 0.5 upgrade in place. All charts use the image of this build.
+# released_test.sh BUILD_DIR: releases of the charts 0.3, 0.5 and 0.6 upgrade in place. All charts use the image of this build.
 set -euo pipefail
 # shellcheck source=checks.sh
 source "$(dirname "$0")/checks.sh"
@@ -49,6 +49,25 @@ same "routers" "$(k get deployments -o name)" ""
 upgrade --set router.enabled=true
 [[ $(secret_of db-role-app uri) = *@db-router.*tcp_user_timeout* ]] || die "the uri does not lead to the router"
 for address in "$uri" "$(secret_of db-role-app uri)"; do await 60 k exec db-0 -- psql "$address" -c "SELECT 1"; done
+commands=$(h get notes db | grep ' delete ')
+uninstall db
+eval "$commands"
+
+say "the routers of chart 0.6 refuse no login during its upgrade"
+released_chart routed 307807c3
+h install db routed "${values[@]}" --set router.enabled=true --wait --timeout 10m >/dev/null
+run_client PGPASSWORD_APP <<'SCRIPT'
+export PGHOST=db-router PGPORT=6434 PGUSER=app PGDATABASE=postgres PGCONNECT_TIMEOUT=120
+while sleep 0.5; do psql -Xc '' && echo admitted; done
+SCRIPT
+logins() { k logs client | grep -c admitted || true; }
+logs_in() { [ "$(logins)" -gt "$1" ]; }
+await 300 logs_in 0
+upgrade --set env.NOTE=new
+await 120 logs_in "$(logins)"
+# The Service can lead to a router that has just closed its port, which is no refusal of the login.
+same "refused logins" "$(k logs client | sed -n '/admitted/,$p' | grep FATAL || true)" ""
+k delete pod client
 uninstall db
 
 say "a dependency keeps its name, and a new one leaves that name to its parent"
