@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "proxy/sql.hpp"
+#include "proxy/statement_texts.hpp"
 
 namespace router::proxy {
 namespace {
@@ -22,30 +23,16 @@ bool has_word(std::string_view sql, std::initializer_list<std::string_view> word
   return false;
 }
 
-std::string_view statement_in(const Piece& piece) {
-  Reader fields(piece.body);
-  if (piece.type == 'B') fields.text();
-  return fields.text();
-}
-
-// The texts that the requests run. An unknown one is empty.
+// The texts that the requests run, each one once. An unknown one is empty.
 std::vector<std::string_view> texts_in(std::string_view requests, const SessionState& state) {
   std::vector<std::string_view> texts;
-  std::map<std::string_view, std::string_view> parsed;
+  std::set<const char*> seen;
+  StatementTexts statements;
   while (const auto piece = Framer().peek(requests, longest_message)) {
     requests.remove_prefix(piece->raw.size());
-    Reader fields(piece->body);
-    if (piece->type == 'Q') texts.push_back(fields.text());
-    if (piece->type == 'F') texts.emplace_back();
-    if (piece->type != 'P' && piece->type != 'B') continue;
-
-    const auto name = statement_in(*piece);
-    if (piece->type == 'P') {
-      fields.text();
-      texts.push_back(parsed[name] = fields.text());
-    } else if (!parsed.contains(name)) {
-      texts.push_back(parsed[name] = state.text_of_statement(name).value_or(""));
-    }
+    if (!has_statement(*piece)) continue;
+    const auto text = statements.text_in(*piece, state).value_or("");
+    if (seen.insert(text.data()).second) texts.push_back(text);
   }
   if (!requests.empty()) texts.emplace_back();
   return texts;
@@ -96,14 +83,11 @@ bool only_controls_transaction(std::string_view requests, const SessionState& st
 }
 
 bool may_begin_transaction(std::string_view input, const SessionState& state) {
-  std::optional<std::string_view> parsed;
+  StatementTexts statements;
   while (const auto piece = Framer().peek(input)) {
     input.remove_prefix(piece->raw.size());
     if (!piece->last) return true;
-    if (piece->type == 'P') parsed = statement_in(*piece);
-    std::optional sql(piece->type == 'Q' || piece->type == 'P' ? piece->body : "");
-    if (piece->type == 'B' && parsed != statement_in(*piece))
-      sql = state.text_of_statement(statement_in(*piece));
+    const auto sql = statements.text_in(*piece, state);
     if (!sql || has_word(*sql, {"begin", "start"})) return true;
     if (gets_ready_for_query(piece->type)) return false;
   }
@@ -112,8 +96,7 @@ bool may_begin_transaction(std::string_view input, const SessionState& state) {
 
 bool follows_insert(const Piece& piece, const SessionState& state) {
   if (piece.body.size() > longest_completion) return false;
-  auto sql = piece.type == 'Q' || piece.type == 'P' ? piece.body : "";
-  if (piece.type == 'B') sql = state.text_of_statement(statement_in(piece)).value_or("");
+  const auto sql = StatementTexts().text_in(piece, state).value_or("");
   return sql.size() <= longest_completion && has_word(sql, {"lastval", "currval", "deallocate"});
 }
 

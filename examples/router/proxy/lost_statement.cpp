@@ -38,10 +38,6 @@ bool copies_from_client(std::string_view sql) {
   });
 }
 
-bool has_statement(const Piece& piece) {
-  return std::string_view("QPBF").contains(piece.type);
-}
-
 }  // namespace
 
 bool is_script(std::string_view application_name) {
@@ -51,11 +47,12 @@ bool is_script(std::string_view application_name) {
 std::optional<LostStatement> LostStatement::first_in(std::string_view batch,
                                                      const SessionState& state) {
   LostStatement lost;
+  StatementTexts texts;
   bool is_found = false;
   for (std::optional<Piece> piece; !lost.values_ && (piece = Framer().peek(batch, longest_message));
        batch.remove_prefix(piece->raw.size())) {
     if (!has_statement(*piece)) continue;
-    const auto text = lost.text_in(*piece, state);
+    const auto text = texts.text_in(*piece, state);
     if (!text || copies_from_client(*text)) return std::nullopt;
     if (piece->type == 'P')
       lost.prepared_with_it_.emplace(*text);
@@ -64,31 +61,18 @@ std::optional<LostStatement> LostStatement::first_in(std::string_view batch,
     if (piece->type != 'P' || !is_found) lost.text_ = *text;
     is_found = true;
   }
-  lost.parsed_.clear();
   return is_found ? std::optional(std::move(lost)) : std::nullopt;
 }
 
 LostStatement::Next LostStatement::judge(const Piece& piece, const SessionState& state) {
   if (!has_statement(piece)) return Next::has_no_effect;
-  const auto text = piece.last ? text_in(piece, state) : std::nullopt;
+  const auto text = piece.last ? parsed_.text_in(piece, state) : std::nullopt;
   if (!text) return Next::differs;
   if (piece.type != 'P' && text == text_ && (!values_ || values_ == values_in(piece)))
     return Next::repeats;
   const bool prepares = piece.type == 'P' && (text == text_ || prepared_with_it_.contains(*text));
   return (prepares || only_cleans_up(*text)) && parsed_.size() <= most_parses ? Next::has_no_effect
                                                                               : Next::differs;
-}
-
-std::optional<std::string_view> LostStatement::text_in(const Piece& piece,
-                                                       const SessionState& state) {
-  Reader fields(piece.body);
-  if (piece.type == 'F') return "";
-  if (piece.type == 'Q') return fields.text();
-  if (piece.type == 'B') fields.text();
-  const std::string name(fields.text());
-  if (piece.type == 'P') return parsed_[name] = fields.text();
-  const auto found = parsed_.find(name);
-  return found != parsed_.end() ? found->second : state.text_of_statement(name);
 }
 
 }  // namespace router::proxy

@@ -2,7 +2,7 @@
 // statement outside a transaction goes on only if its client repeats that statement.
 #pragma once
 
-#include "proxy/state.hpp"
+#include "proxy/statement_texts.hpp"
 
 namespace router::proxy {
 
@@ -19,12 +19,10 @@ class LostStatement {
   Next judge(const Piece& piece, const SessionState& state);
 
  private:
-  std::optional<std::string_view> text_in(const Piece& piece, const SessionState& state);
-
   std::string text_;
   std::optional<std::string> values_;  // of its parameters; none if only its Parse was lost
   std::set<std::string, std::less<>> prepared_with_it_;  // the texts of each Parse before it
-  std::map<std::string, std::string> parsed_;  // by name; a report of these can still be missing
+  StatementTexts<std::string> parsed_;  // a report of these can still be missing
 };
 
 }  // namespace router::proxy

@@ -2,6 +2,7 @@
 
 #include "proxy/hints.hpp"
 #include "proxy/sql.hpp"
+#include "proxy/statement_texts.hpp"
 
 namespace router::proxy {
 namespace {
@@ -109,22 +110,16 @@ std::string Replay::describe_statement(const SessionState& lost) const {
   const auto next = Framer().peek(answers_.substr(matched_), longest_message);
   const Cause cause(requests_, answers_.substr(0, matched_ + (next ? next->raw.size() : 0)));
   const auto before = lost.before_transaction();
-  std::map<std::string_view, std::string_view> parsed;
+  StatementTexts statements;
   std::string_view text;
   int number = 0;
   char last = 0;
   for (auto rest = requests_.substr(0, cause.size);
        const auto request = Framer().peek(rest, longest_message);
        rest.remove_prefix(request->raw.size())) {
-    if (!std::string_view("QPBF").contains(request->type)) continue;
+    if (!has_statement(*request)) continue;
     if (std::exchange(last, request->type) != 'P' || last != 'B') ++number;
-    Reader fields(request->body);
-    if (last == 'B') fields.text();
-    text = last == 'F' ? "a function call" : fields.text();
-    if (const auto name = text; last == 'P')
-      text = parsed[name] = fields.text();
-    else if (last == 'B')
-      text = parsed.contains(name) ? parsed[name] : before.text_of_statement(name).value_or("");
+    text = last == 'F' ? "a function call" : statements.text_in(*request, before).value_or("");
   }
   return fmt::format("statement {}: {}", number, words_before_values(text));
 }
