@@ -120,17 +120,25 @@ Loss Relay::loss() const {
 
 void Relay::take_evidence(const Evidence& evidence) {
   const auto withheld = *std::exchange(absence_->withheld, std::nullopt);
-  if (!plans_replay(evidence)) settle_requests(withheld, evidence);
+  settle_requests(withheld, evidence, &transcript_);
 }
 
-void Relay::settle_requests(std::string_view withheld, const Evidence& evidence) {
+void Relay::settle_requests(std::string_view withheld,
+                            const Evidence& evidence,
+                            const Transcript* transcript) {
+  auto settlement = settle(conversation_, backend_.state, withheld, evidence, loss(), transcript);
+  absence_->outcome = settlement.if_closed;
+  if (settlement.replays) {
+    absence_->replay.emplace(transcript_);
+    return;
+  }
+
+  if (settlement.no_replay) count_replay(*settlement.no_replay);
   leave_replay_order();
-  auto settlement = settle(conversation_, backend_.state, withheld, evidence, loss());
   transcript_.restart(conversation_);
   client_.stream->out += settlement.answers;
   for (const auto outcome : settlement.outcomes)
     ++hub_.counts.interrupted.at(counter_of(outcome, conversation_.status()));
-  absence_->outcome = settlement.if_closed;
   if (settlement.end) throw Obstacle(*settlement.end, backend_.state.obstacle_detail());
 
   if (!settlement.remainder.is_over()) remainder_ = std::move(settlement.remainder);

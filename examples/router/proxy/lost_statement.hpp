@@ -22,7 +22,7 @@ class LostStatement {
   std::string text_;
   std::optional<std::string> values_;  // of its parameters; none if only its Parse was lost
   std::set<std::string, std::less<>> prepared_with_it_;  // the texts of each Parse before it
-  StatementTexts<std::string> parsed_;  // a report of these can still be missing
+  StatementTexts<std::string> parsed_;                   // a report of these can still be missing
 };
 
 }  // namespace router::proxy

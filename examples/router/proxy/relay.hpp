@@ -167,10 +167,11 @@ class Relay final : public Task {
   void use_own_evidence();
   Loss loss() const;
   void take_evidence(const Evidence& evidence);
-  void settle_requests(std::string_view withheld, const Evidence& evidence);
+  void settle_requests(std::string_view withheld,
+                       const Evidence& evidence,
+                       const Transcript* transcript);
 
   // replaying.cpp
-  bool plans_replay(const Evidence& evidence);
   std::string request_before_replay(Restoring& restoring);
   bool continue_replay(Restoring& restoring);
   void give_up_replay(const FailedReplay& failure);

@@ -46,22 +46,6 @@ struct Cause {
 
 }  // namespace
 
-bool has_lost_transaction(const Conversation& conversation, const Evidence& evidence) {
-  return conversation.in_transaction() && evidence && evidence->empty();
-}
-
-std::optional<Replayed> why_no_replay(const Conversation& conversation,
-                                      const SessionState& state,
-                                      const Transcript& transcript,
-                                      const Loss& loss) {
-  if (!state.has(ReplayFact::is_known) || state.has(ReplayFact::forbidden) ||
-      state.has(Risk::acted_outside) || obstacle_after_loss(state) || conversation.shown().commit ||
-      loss.is_terminated)
-    return Replayed::forbidden;
-  if (loss.is_suspect) return Replayed::suspect;
-  return transcript.gap();
-}
-
 Replay::Replay(const Transcript& transcript)
     : requests_(transcript.requests()), answers_(transcript.answers()) {
   const Cause cause(requests_, answers_);

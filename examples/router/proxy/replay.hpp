@@ -1,24 +1,15 @@
-// Decides whether a lost transaction runs again, and compares its new answers with those that the
-// client has got. This code has no socket and no clock. libspilo/module/outcome.md has the design.
+// Runs a lost transaction again, and compares its new answers with those that the client has got.
+// This code has no socket and no clock. libspilo/module/outcome.md has the design.
 //
-// How to drive it. Ask why_no_replay() when the verdict is there. On each next server, ask
-// refusal(), send restore_request() and then begin(), and pass each answer to matches() until
-// is_complete(). Only then send further_requests(). After a difference, close the connection, and
-// settle() the open requests.
+// How to drive it. settle() decides on a replay. On each next server, ask refusal(), send
+// restore_request() and then begin(), and pass each answer to matches() until is_complete(). Only
+// then send further_requests(). After a difference, close the connection, and settle() the open
+// requests without the transcript.
 #pragma once
 
-#include "proxy/transcript.hpp"
 #include "proxy/verdict.hpp"
 
 namespace router::proxy {
-
-// True if the client is in a transaction that the lost server has not committed.
-bool has_lost_transaction(const Conversation& conversation, const Evidence& evidence);
-// For such a transaction. None: it is to be replayed.
-std::optional<Replayed> why_no_replay(const Conversation& conversation,
-                                      const SessionState& state,
-                                      const Transcript& transcript,
-                                      const Loss& loss);
 
 class Replay {
  public:

@@ -9,21 +9,6 @@ constexpr Duration extra_time = std::chrono::seconds(10);
 
 }  // namespace
 
-// Returns false if the client is to get the usual outcome instead.
-bool Relay::plans_replay(const Evidence& evidence) {
-  if (!has_lost_transaction(conversation_, evidence)) return false;
-  if (const auto reason = why_no_replay(conversation_, backend_.state, transcript_, loss())) {
-    count_replay(*reason);
-    return false;
-  }
-
-  absence_->replay.emplace(transcript_);
-  auto conversation = conversation_;
-  auto state = backend_.state;
-  absence_->outcome = settle(conversation, state, "", evidence, loss()).if_closed;
-  return true;
-}
-
 std::string Relay::request_before_replay(Restoring& restoring) {
   auto& replay = *absence_->replay;
   if (const auto reason = replay.refusal(backend_.state, restoring.dial.backend.state))
@@ -83,7 +68,7 @@ void Relay::give_up_replay(const FailedReplay& failure) {
   enter(Parked{0});
   count_replay(failure.reason, failure.detail);
   absence_->replay.reset();
-  settle_requests("", Evidence(std::in_place));
+  settle_requests("", Evidence(std::in_place), nullptr);
 }
 
 void Relay::count_replay(Replayed result, const std::string& detail) {

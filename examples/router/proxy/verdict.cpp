@@ -201,12 +201,33 @@ std::optional<Reason> obstacle_after_loss(const SessionState& state) {
   return std::nullopt;
 }
 
+bool has_lost_transaction(const Conversation& conversation, const Evidence& evidence) {
+  return conversation.in_transaction() && evidence && evidence->empty();
+}
+
+std::optional<Replayed> why_no_replay(const Conversation& conversation,
+                                      const SessionState& state,
+                                      const Transcript& transcript,
+                                      const Loss& loss) {
+  if (!state.has(ReplayFact::is_known) || state.has(ReplayFact::forbidden) ||
+      state.has(Risk::acted_outside) || obstacle_after_loss(state) || conversation.shown().commit ||
+      loss.is_terminated)
+    return Replayed::forbidden;
+  if (loss.is_suspect) return Replayed::suspect;
+  return transcript.gap();
+}
+
 Settlement settle(Conversation& conversation,
                   SessionState& state,
                   std::string_view withheld,
                   const Evidence& evidence,
-                  const Loss& loss) {
+                  const Loss& loss,
+                  const Transcript* transcript) {
   Settlement result{.end = obstacle_after_loss(state)};
+  if (transcript != nullptr && has_lost_transaction(conversation, evidence)) {
+    result.no_replay = why_no_replay(conversation, state, *transcript, loss);
+    result.replays = !result.no_replay;
+  }
   const auto end_if = [&](bool condition, Reason reason) {
     if (condition && !result.end) result.end = reason;
   };
@@ -254,7 +275,7 @@ Settlement settle(Conversation& conversation,
     facts.can_be_sent_again = false;
     result.if_closed = outcome == Outcome::repeated ? outcome_of(facts) : outcome;
 
-    if (outcome == Outcome::repeated) break;
+    if (outcome == Outcome::repeated || result.replays) break;
     if (outcome == Outcome::committed) {
       completion->finish();
       conversation = std::move(completion->conversation);

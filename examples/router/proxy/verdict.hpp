@@ -7,6 +7,7 @@
 #include "proxy/conversation.hpp"
 #include "proxy/lost_statement.hpp"
 #include "proxy/state.hpp"
+#include "proxy/transcript.hpp"
 
 namespace router::proxy {
 
@@ -69,7 +70,17 @@ struct Loss {
   bool is_terminated = false;  // an operator has asked for the end of the running work
 };
 
+// True if the client is in a transaction that the lost server has not committed.
+bool has_lost_transaction(const Conversation& conversation, const Evidence& evidence);
+// For such a transaction. None: it is to be replayed.
+std::optional<Replayed> why_no_replay(const Conversation& conversation,
+                                      const SessionState& state,
+                                      const Transcript& transcript,
+                                      const Loss& loss);
+
 struct Settlement {
+  bool replays = false;                  // the requests stay open, and only `if_closed` applies
+  std::optional<Replayed> no_replay;     // why a lost transaction is not replayed
   std::vector<Outcome> outcomes;         // the last one holds for all further open requests
   Outcome if_closed = Outcome::unknown;  // of the requests that are still open
   std::string answers;                   // for the client
@@ -80,12 +91,14 @@ struct Settlement {
 };
 
 // `withheld`: the answers that have arrived, but not reached the client. Afterwards the conversation
-// has only the requests that are to be sent again, or those of a session that ends.
+// has only the requests that are to be sent again, or those of a session that ends. A lost
+// transaction can be replayed only with its `transcript`.
 Settlement settle(Conversation& conversation,
                   SessionState& state,
                   std::string_view withheld,
                   const Evidence& evidence,
-                  const Loss& loss);
+                  const Loss& loss,
+                  const Transcript* transcript = nullptr);
 
 // The evidence for a session that needs no verdict of a server; otherwise none.
 std::optional<Evidence> own_evidence(const Conversation& conversation,
