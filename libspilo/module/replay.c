@@ -27,11 +27,13 @@ void expect_replay(StringInfo in) {
   await_gate();
 }
 
-// An ERROR could be caught, or be followed by further requests that commit.
+// An ERROR could be caught, or be followed by further requests that commit. The client can get this
+// message, too, and needs its SQLSTATE. So the router recognizes it by the name of the constraint.
 static void end_replay(const char* cause) {
   ereport(FATAL,
           errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
           errmsg("the transaction was lost with its server, and can't be replayed: %s", cause),
+          err_generic_string(PG_DIAG_CONSTRAINT_NAME, "spilo.replay"),
           errhidestmt(true),
           errhidecontext(true));
 }

@@ -38,8 +38,9 @@ bool Relay::continue_replay(Restoring& restoring) {
     // The module ends a replay that must not go on. The text of another error can quote a value.
     if (ends_connection(piece)) {
       const ServerError error(piece.body);
-      throw FailedReplay{Replayed::forbidden,
-                         error.routine == "end_replay" ? error.text : "SQLSTATE " + error.code};
+      throw FailedReplay{
+          Replayed::forbidden,
+          error.constraint == "spilo.replay" ? error.text : "SQLSTATE " + error.code};
     }
     if (!replay.matches(piece))
       throw FailedReplay{Replayed::differs, replay.describe_statement(backend_.state)};

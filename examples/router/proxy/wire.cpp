@@ -84,6 +84,7 @@ ServerError::ServerError(std::string_view body) {
     if (field.front() == 'V') fatal = content == "FATAL" || content == "PANIC";
     if (field.front() == 'V') panic = content == "PANIC";
     if (field.front() == 'R') routine = content;
+    if (field.front() == 'n') constraint = content;
     if (field.front() == 'C') code = content;
     if (field.front() == 'M') text = content;
     body.remove_prefix(std::min(field.size() + 1, body.size()));

@@ -66,7 +66,7 @@ std::string error_message(std::string_view severity, std::string_view code, std:
 struct ServerError {
   explicit ServerError(std::string_view body);  // tolerates a cut message
   bool fatal = false, panic = false;
-  std::string code, text, routine;
+  std::string code, text, routine, constraint;
 };
 
 // Query, FunctionCall and Sync.
