@@ -90,8 +90,7 @@ static void await_replay(void) {
     CHECK_FOR_INTERRUPTS();
     pg_usleep(40);
   }
-  if (MyProcPort != NULL && strcmp(MyProcPort->database_name, "spilo_router") == 0)
-    count_wait(is_behind);
+  if (is_in_router_database()) count_wait(is_behind);
 }
 
 void freshness_before_utility(const Node* statement) {

@@ -103,6 +103,10 @@ static void on_cache_reset(Datum unused, CacheNumber cache, uint32 hash) {
   if (hash == 0) await_sql_decoding();
 }
 
+static void on_role_change(Datum unused, CacheNumber cache, uint32 hash) {
+  note_role_change();
+}
+
 static void run_utility(UTILITY_PARAMETERS) {
   const bool commits = commit_before_utility(plan->utilityStmt);
   PG_TRY();
@@ -153,6 +157,7 @@ static void on_finish(QueryDesc* query) {
 // comes last: from then on, a cancel request can't end a wait.
 static void on_transaction(XactEvent event, void* unused) {
   freshness_on_transaction(event);
+  roles_on_transaction(event);
   rivals_on_transaction(event);
   sequences_on_transaction(event);
   gate_on_transaction(event);
@@ -202,6 +207,8 @@ void install_hooks(void) {
   INSTALL(ClientAuthentication_hook, login);
   RegisterXactCallback(on_transaction, NULL);
   CacheRegisterSyscacheCallback(QUIET_CACHE, on_cache_reset, 0);
+  CacheRegisterSyscacheCallback(AUTHOID, on_role_change, 0);
+  CacheRegisterSyscacheCallback(AUTHMEMROLEMEM, on_role_change, 0);
 
   previous_methods = PqCommMethods;
   methods = *previous_methods;

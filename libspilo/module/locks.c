@@ -7,6 +7,14 @@
 #include "storage/proc.h"
 #include "utils/lsyscache.h"
 
+bool holds_lock(const LOCKTAG* tag, LOCKMODE mode) {
+#if PG_VERSION_NUM >= 170000
+  return LockHeldByMe(tag, mode, false);
+#else
+  return LockHeldByMe(tag, mode);
+#endif
+}
+
 // Returns the session's PROCLOCKs of this type in the shared lock table, if they have one of the modes.
 List* held_locks(LockTagType type, LOCKMASK modes) {
   List* found = NIL;

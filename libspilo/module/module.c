@@ -39,6 +39,7 @@ void _PG_init(void) {
   gate_init();
   freshness_init();
   staleness_init();
+  roles_init();
   rivals_init();
   process_ids_init();
   slot_copy_init();

@@ -74,6 +74,7 @@ extern void for_each_row(Oid function, RowUse use, void* argument);
 
 // ---- locks.c
 #define ANY_MODE (~0)
+extern bool holds_lock(const LOCKTAG* tag, LOCKMODE mode);
 extern List* held_locks(LockTagType type, LOCKMASK modes);
 // These two return OIDs, and none of a catalogue.
 extern List* locked_relations(LOCKMASK modes);
@@ -146,6 +147,12 @@ extern void attach_freshness(void);
 extern void freshness_before_utility(const Node* statement);
 extern void freshness_on_transaction(XactEvent event);
 extern void note_two_phase_commit(void);
+
+// ---- roles.c
+extern void roles_init(void);
+extern void note_role_change(void);
+extern void roles_on_transaction(XactEvent event);
+extern bool is_in_router_database(void);
 
 // ---- staleness.c
 extern void staleness_init(void);

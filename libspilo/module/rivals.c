@@ -105,11 +105,7 @@ static LOCKTAG queue_lock(Oid database) {
 
 static void note_notifications(void) {
   const LOCKTAG lock = queue_lock(InvalidOid), own = queue_lock(MyDatabaseId);
-#if PG_VERSION_NUM >= 170000
-  if (LockHeldByMe(&lock, AccessExclusiveLock, false)) note_use(&own, NoLock);
-#else
-  if (LockHeldByMe(&lock, AccessExclusiveLock)) note_use(&own, NoLock);
-#endif
+  if (holds_lock(&lock, AccessExclusiveLock)) note_use(&own, NoLock);
 }
 
 // The lock keeps each further notification back until the commit at which this session listens.

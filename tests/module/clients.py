@@ -230,5 +230,36 @@ def test_restore_reaches_the_log() -> None:
     assert "seKret" not in log()
 
 
+def test_role_changes_are_counted() -> None:
+    def count(server: answers.Server) -> str:
+        return server.own.ask("SHOW spilo.role_changes")
+
+    def is_counted(writer: Client, *commands: str) -> bool:
+        for command in commands[:-1]:
+            expect(writer.ask(command), "", command)
+        before = count(answers.primary), count(answers.standby)
+        expect(writer.ask(commands[-1]), "", commands[-1])
+        if count(answers.primary) == before[0]:
+            return False
+        until(lambda: count(answers.standby) != before[1], f"the replay of {commands}")
+        return True
+
+    answers.primary.own.ask("CREATE DATABASE spilo_router")
+    routers, other = answers.primary.client(database="spilo_router"), answers.primary.client()
+    expect(routers.ask("CREATE TABLE admitted (n int)"), "")
+    assert is_counted(routers, "INSERT INTO admitted VALUES (1)")
+    assert not is_counted(other, "INSERT INTO t VALUES (NULL)")
+    for commands in (
+        ["CREATE ROLE counted"],
+        ["ALTER ROLE counted PASSWORD 'x'"],
+        ["GRANT pg_read_server_files TO counted"],
+        ["BEGIN; SAVEPOINT s; ALTER ROLE counted SET spilo.router = 1; RELEASE s", "COMMIT"],
+        ["BEGIN; ALTER ROLE counted RESET ALL; PREPARE TRANSACTION 'r'", "COMMIT PREPARED 'r'"],
+        ["UPDATE pg_authid SET rolcanlogin = true WHERE rolname = 'counted'"],
+        ["DROP ROLE counted"],
+    ):
+        assert is_counted(other, *commands), commands
+
+
 LIBRARY = "shared_preload_libraries=pg_stat_statements"  # has a hook for SET, as pgaudit does
 answers.run_tests(globals(), "log_connections=on", "log_line_prefix='[%h] '", LIBRARY)
