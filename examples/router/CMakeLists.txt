@@ -20,7 +20,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_CXX_FLAGS_RELEASE MATCHES "-Os"
   target_compile_options(spilo_router_proxy PRIVATE -O2 -fno-semantic-interposition)
 endif()
 add_executable(spilo_router journal.cpp leaderless.cpp link.cpp members.cpp node_watch.cpp pooler/console.cpp pooler/pooler.cpp
-  status_server.cpp watchdog.cpp worker.cpp main.cpp)
+  role_reader.cpp status_server.cpp watchdog.cpp worker.cpp main.cpp)
 set_target_properties(spilo_router PROPERTIES OUTPUT_NAME spilo-router)
 target_link_libraries(spilo_router PRIVATE spilo_router_proxy spilo::client spilo_control spilo::net spilo::open_store PostgreSQL::PostgreSQL yaml-cpp CLI11::CLI11
   spilo_examples_common spilo_warnings spilo_sanitizers)

@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "client_list.hpp"
+#include "role_reader.hpp"
 #include "session.hpp"
 #include "system.hpp"
 
@@ -24,20 +25,8 @@ constexpr const char* and_state =
     ", pg_is_in_recovery(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() "
     "ELSE pg_current_wal_flush_lsn() END - '0/0'";
 constexpr const char* server_start = "encode(timestamptz_send(pg_postmaster_start_time()), 'hex')";
-constexpr const char* digest_of_logins =
-    "SELECT sha256(textsend(concat(array_agg(l ORDER BY username, secret)))) FROM ({}) l";
-constexpr const char* admitted_logins = "SELECT username, secret FROM spilo.logins()";
-// An agent of release 0.5 does not create this function, which also has the roles without a password.
-constexpr const char* all_logins = "SELECT username, secret FROM spilo.all_logins()";
-constexpr const char* has_all_logins =
-    "SELECT has_function_privilege(to_regprocedure('spilo.all_logins()'), 'EXECUTE')";
-// One snapshot, so that a new role does not appear before its groups.
-constexpr const char* with_memberships =
-    "SELECT *, false FROM ({}) l UNION ALL SELECT m.rolname::text, g.rolname::text, true "
-    "FROM pg_auth_members JOIN pg_roles m ON m.oid = member JOIN pg_roles g ON g.oid = roleid";
 constexpr const char* router_key = "current_setting('spilo.router_key', true)";
 constexpr const char* flush_wait = "current_setting('spilo.flush_wait', true)";
-constexpr const char* refused_logins = "SELECT username, '' AS secret FROM spilo.refused_roles()";
 // The agent creates this table, so it can appear while a link is open.
 constexpr const char* has_served_table =
     "SELECT has_table_privilege(to_regclass('spilo.served'), 'UPDATE')";
@@ -251,7 +240,7 @@ class Link::Observer {
 
     report_.address = {session.address(), orders_.member.endpoint.port};
     report_.router_key = session.query(fmt::format("SELECT {}", router_key)).at(0).at(0);
-    has_all_logins_ = false;
+    roles_.begin_session();
     report_.seen.hold_limit.reset();
     report_.no_terminate = false;
     report_.survey = 0;
@@ -502,7 +491,10 @@ class Link::Observer {
   // PostgreSQL has no trigger for roles, so the router has to ask. Any client can make it ask, so a
   // pause limits the load on the server.
   void refresh_logins(Session& session) {
-    if (!orders_.member.leads()) return report_.logins.reset();
+    if (!orders_.member.leads()) {
+      roles_ = {};
+      return report_.logins.reset();
+    }
     const auto began = clock_now();
     if (began < (is_asked_for_roles() ? earliest_logins_ : next_logins_)) return;
 
@@ -515,22 +507,7 @@ class Link::Observer {
   }
 
   void read_logins(Session& session) try {
-    const bool has_store = orders_.account.has_store;
-    if (has_store && !has_all_logins_) has_all_logins_ = session.is_true(has_all_logins);
-    const auto list = fmt::format(with_memberships,
-                                  !has_store        ? refused_logins
-                                  : has_all_logins_ ? all_logins
-                                                    : admitted_logins);
-    const auto digest = session.query(fmt::format(digest_of_logins, list)).at(0).at(0);
-    if (report_.logins && digest == digest_) return;
-    Roles roles;
-    for (const auto& row : session.query(list))
-      if (row.at(2) == "t")
-        roles.memberships.emplace(row.at(0), row.at(1));
-      else
-        roles.logins.emplace(row.at(0), row.at(1));
-    report_.logins = std::make_shared<const Roles>(std::move(roles));
-    digest_ = digest;
+    report_.logins = roles_.read(session, orders_.account.has_store);
     about_logins_.clear();
   } catch (const std::runtime_error& error) {
     if (!session.idle()) throw;
@@ -595,8 +572,7 @@ class Link::Observer {
   Report report_;
   Time last_change_ = clock_now();
   Time next_logins_{}, earliest_logins_{};
-  std::string digest_;
-  bool has_all_logins_ = false;
+  RoleReader roles_;
   bool unsurveyed_ = false;  // the session has that lock, and names no stuck session
   bool busy_ = false;        // the session has that lock
   std::string stamp_;        // the second key of the session's lock WORKING; empty: it has none

@@ -16,6 +16,11 @@ step_access() {
 
   need sql "$LEADER" 'ALTER ROLE "o""dd one" PASSWORD $$y$$'
   soon both admits "$odd password=y"
+  # No commit announces the end of a role's validity. The server would refuse the login itself, so the
+  # test reads the pooler's file.
+  need sql "$LEADER" "DO \$\$BEGIN EXECUTE format('CREATE ROLE brief LOGIN PASSWORD %L VALID UNTIL %L', 'x', now() + '4 s'); END\$\$"
+  soon grep -q '^"brief"' "$WORK/router1/auth_file"
+  soon grep -q '^"brief" "revoked' "$WORK/router1/auth_file"
   need sql "$LEADER" 'ALTER ROLE "o""dd one" NOLOGIN'
   soon both refuses "$odd password=y"
   need not grep -E 'seKret|SCRAM-SHA-256\$' "$WORK"/router?.log
