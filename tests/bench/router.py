@@ -13,6 +13,7 @@ import os
 import pathlib
 import random
 import signal
+import statistics
 import string
 import subprocess
 import time
@@ -167,6 +168,36 @@ def with_tls(tls: bool) -> str:
     return "TLS" if tls else "no TLS"
 
 
+Load = Callable[[Target], object]
+
+
+def bench(script: str, mode: str, clients: int, count: int, threads: int = 1) -> Load:
+    options = "-M", mode, "-c", clients, "-j", threads, "-t", count
+    return lambda target: run(*target.pgbench(script, *options))
+
+
+def compare(loads: dict[str, Load], with_rate: bool = False) -> None:
+    """Runs each load through the router and PgBouncer in turns. The first turn is a warm-up."""
+
+    def measure(load: Load, target: Target) -> tuple[float, float]:
+        before = target.cpu()
+        output = load(target)
+        rate = float(str(output).split("tps = ")[1].split()[0]) if with_rate else 0
+        return (target.cpu() - before) * 1000, rate
+
+    for tls in True, False:
+        with router(tls) as ours, pgbouncer(tls) as theirs:
+            for name, load in loads.items():
+                turns = [
+                    measure(load, ours) + measure(load, theirs) for _ in range(OPTIONS.rounds + 1)
+                ]
+                medians = [statistics.median(it[at] for it in turns[1:]) for at in range(4)]
+                own_cpu, own_rate, other_cpu, other_rate = medians
+                show(f"CPU: {name}, {with_tls(tls)}", own_cpu, other_cpu, "ms", "PgBouncer")
+                if with_rate:
+                    show(f"rate: {name}, {with_tls(tls)}", own_rate, other_rate, "1/s", "PgBouncer")
+
+
 # ---- the rows -----------------------------------------------------------------------------------
 
 
@@ -192,6 +223,35 @@ def idle() -> None:
     show("CPU in a minute without sessions", ours[0], theirs[0], "ms", "PgBouncer")
     show(f"CPU in a minute with {count} idle sessions", ours[1], theirs[1], "ms", "PgBouncer")
     show("memory of an idle session, TLS", ours[2] / count, theirs[2] / count, "KiB", "PgBouncer")
+
+
+def roles() -> None:
+    port = leader()[0]
+
+    def cpu_in_a_minute(count: int) -> float:
+        create = "CREATE ROLE %1$I LOGIN PASSWORD %2$L; ALTER ROLE %1$I SET search_path = %1$I"
+        as_superuser(
+            port,
+            f"""DO $$DECLARE name text; BEGIN
+              FOR name IN SELECT 'r' || generate_series(1, {count})
+                  EXCEPT SELECT rolname FROM pg_roles LOOP
+                EXECUTE format('{create}', name, '{cheap_secret()}');
+              END LOOP; END$$""",
+        )
+        await_target(Target(OPTIONS.ports[0], True, []))
+        link = "SELECT pid FROM pg_stat_activity WHERE application_name = 'spilo-router'"
+        backend = int(as_superuser(port, link))
+        script = "SELECT pg_current_xact_id();"  # the primary commits meanwhile
+        with background(Target(port, False, []).pgbench(script, "-R", 10, "-T", 3600)):
+            time.sleep(3)
+            before = cpu(backend)
+            time.sleep(2 * OPTIONS.rounds)
+            return (cpu(backend) - before) * 30_000 / int(OPTIONS.rounds)
+
+    with router(True):
+        few, many = (cpu_in_a_minute(count) for count in (300, 3000))
+    show("CPU of the primary in a minute, with 3,000 roles", many, few, "ms", "300 roles")
+    as_superuser(port, "DROP ROLE " + ",".join(f"r{number + 1}" for number in range(3000)))
 
 
 def logins() -> None:
@@ -225,10 +285,7 @@ def shapes() -> None:
     def rows(count: int, least: int, most: int) -> str:
         return f"SELECT n, '{text(least, most)}' FROM generate_series(1, {count}) n"
 
-    def bench(script: str, mode: str, clients: int, count: int) -> Callable[[Target], object]:
-        return lambda target: run(*target.pgbench(script, "-M", mode, "-c", clients, "-t", count))
-
-    def psql(sql: str, given: str = "") -> Callable[[Target], object]:
+    def psql(sql: str, given: str = "") -> Load:
         return lambda it: run("psql", "-Xq", "-o", os.devnull, it.address(), "-c", sql, given=given)
 
     loads = {}
@@ -244,16 +301,30 @@ def shapes() -> None:
     loads["COPY TO"] = psql(f"COPY ({rows(200_000, 40, 60)}) TO STDOUT")
     loads["COPY FROM"] = psql("COPY lines FROM STDIN WHERE false", (text(90, 110) + "\n") * 200_000)
 
-    for tls in True, False:
-        with router(tls) as ours, pgbouncer(tls) as theirs:
-            for name, load in loads.items():
-                sums = [0.0, 0.0]
-                for turn in range(OPTIONS.rounds + 1):
-                    for at, target in enumerate((ours, theirs)):
-                        before = target.cpu()
-                        load(target)
-                        sums[at] += (target.cpu() - before) * 1000 if turn > 0 else 0  # a warm-up
-                show(f"CPU: {name}, {with_tls(tls)}", sums[0], sums[1], "ms", "PgBouncer")
+    compare(loads)
+
+
+def pipelines() -> None:
+    chance = random.Random(OPTIONS.seed)
+
+    def pipeline(count: int, *around: str) -> str:
+        statements = [f"SELECT :client_id + {chance.randint(1, 10**9)};" for _ in range(count)]
+        return "\n".join(
+            ["\\startpipeline", *around[:1], *statements, *around[1:], "\\endpipeline"]
+        )
+
+    compare(
+        {
+            "pipelines of 100, prepared": bench(pipeline(100), "prepared", 4, 150),
+            "the same in a transaction": bench(pipeline(100, "BEGIN;", "END;"), "prepared", 4, 150),
+            "pipelines of 10, prepared": bench(pipeline(10), "prepared", 4, 500),
+            "pipelines of 100, extended": bench(pipeline(100), "extended", 4, 50),
+        }
+    )
+
+
+def clients() -> None:
+    compare({"80 clients": bench("SELECT :client_id;", "prepared", 80, 250, 2)}, with_rate=True)
 
 
 def latencies(command: list[str], meanwhile: Callable[[], float]) -> tuple[list[float], int]:
@@ -323,7 +394,10 @@ def cores() -> None:
 
 
 if __name__ == "__main__":
-    ROWS = {row.__name__: row for row in (idle, logins, shapes, cores, switchover)}
+    ROWS = {
+        row.__name__: row
+        for row in (idle, roles, logins, shapes, pipelines, clients, cores, switchover)
+    }
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--ports", nargs=3, type=int, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
