@@ -24,7 +24,7 @@ struct Side final : Task {
 };
 
 TEST_CASE("proxy: in a large round, each stream gets its own bytes in order") {
-  Poller poller;
+  Poller poller(0);
   std::list<Side> askers, echoes;
   std::vector<std::string> texts;
   for (std::size_t number = 0; number < 60; ++number) {

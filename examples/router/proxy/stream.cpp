@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 
 #include <algorithm>
+#include <ctime>
 #include <thread>
 
 #include "proxy/wire.hpp"
@@ -23,6 +24,7 @@ constexpr std::size_t longest_read = 64 << 10;
 constexpr std::size_t cost_of_read = 2 << 10, cost_of_write = 8 << 10;
 // Less work is not worth waking a thread.
 constexpr std::size_t least_share = 64 << 10;
+constexpr Duration load_interval{50};
 // The count ignores a container's limits, and one thread can't feed more helpers anyway.
 const std::size_t cores = std::clamp(std::thread::hardware_concurrency(), 1U, 8U);
 
@@ -38,8 +40,10 @@ void reset_at_close(int socket, bool resets) {
 }  // namespace
 
 // One core stays free for the proxy's thread.
-Poller::Poller()
-    : crew(std::max<std::size_t>(cores - 1, 1)), epoll_(::epoll_create1(EPOLL_CLOEXEC)) {
+Poller::Poller(double least_load)
+    : crew(std::max<std::size_t>(cores - 1, 1)),
+      epoll_(::epoll_create1(EPOLL_CLOEXEC)),
+      least_load_(least_load) {
   if (epoll_.get() < 0) fail("epoll_create1: {}", last_system_error());
   watch(crew.descriptor(), EPOLLIN, *this);
 }
@@ -61,7 +65,9 @@ void Poller::forget(int descriptor) {
 }
 
 void Poller::wait(Time until) {
-  const auto limit = std::max(std::chrono::ceil<Duration>(until - clock_now()), Duration(0));
+  const auto now = clock_now();
+  if (now >= interval_began_ + load_interval) measure_load(now);
+  const auto limit = std::max(std::chrono::ceil<Duration>(until - now), Duration(0));
   epoll_event ready[256];
   const int result =
       ::epoll_wait(epoll_.get(), ready, std::size(ready), static_cast<int>(limit.count()));
@@ -83,7 +89,19 @@ void Poller::wait(Time until) {
   if (std::exchange(postpones_, false)) send_postponed();
 }
 
+void Poller::measure_load(Time now) {
+  timespec used{};
+  ::clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used);
+  const auto cpu_time = std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
+  load_ = std::chrono::duration<double>(cpu_time - cpu_time_) / (now - interval_began_);
+  cpu_time_ = cpu_time;
+  interval_began_ = now;
+}
+
+// A process that uses less than one core either has time left, or shares its cores with others. A
+// helper then gains nothing, and each session waits while the kernel has preempted that helper.
 std::size_t Poller::helpers_for(std::size_t bytes) const {
+  if (load_ < least_load_) return 0;
   return std::clamp<std::size_t>(bytes / least_share, 1, cores) - 1;
 }
 

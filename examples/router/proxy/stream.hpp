@@ -24,12 +24,13 @@ class Stream;
 
 class Poller final : Watcher {
  public:
-  Poller();
+  // The crew shares rounds only while the process uses `least_load` of a core.
+  explicit Poller(double least_load = 0.85);
   void watch(int descriptor, std::uint32_t events, Watcher& watcher);
   void forget(int descriptor);
   // Calls the watchers that are ready. A watcher must tolerate a call without cause.
-  // A round has three steps: the reads, the calls, and the postponed writes. If the round is large,
-  // the crew shares the first and the last step.
+  // A round has three steps: the reads, the calls, and the postponed writes. If the round is large
+  // and one core is not enough, the crew shares the first and the last step.
   void wait(Time until);
 
   Crew crew;
@@ -38,10 +39,15 @@ class Poller final : Watcher {
   friend Stream;
   void on_ready(std::uint32_t) override { crew.collect(); }
   std::size_t helpers_for(std::size_t bytes) const;
+  void measure_load(Time now);
   void send_postponed();
 
   FileDescriptor epoll_;
   std::vector<Watcher*> watchers_;  // by descriptor
+  const double least_load_;
+  double load_ = 0;  // in cores, during the last interval
+  Time interval_began_{};
+  std::chrono::nanoseconds cpu_time_{};  // of the process, at that time
   bool postpones_ = false;
   std::vector<Stream*> postponed_;  // null: destroyed since then
 };
