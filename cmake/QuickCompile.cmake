@@ -11,6 +11,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_CXX_FLAGS_RELEASE MATCHES "-Os"
     ipa-cp ipa-icf ipa-modref ipa-sra lifetime-dse move-loop-invariants partial-inlining rerun-cse-after-loop schedule-insns2 store-merging
     thread-jumps tree-bit-ccp tree-copy-prop tree-dominator-opts tree-dse tree-loop-optimize tree-pre tree-pta tree-reassoc tree-sink
     tree-slsr tree-vectorize tree-vrp)
+  list(TRANSFORM passes PREPEND -f OUTPUT_VARIABLE SPILO_ALL_PASSES)  # for a target that must be fast
   list(TRANSFORM passes PREPEND -fno-)
   add_compile_options(${passes})
 endif()

@@ -14,14 +14,18 @@ add_library(spilo_router_proxy STATIC proxy/arrival.cpp proxy/cancel.cpp proxy/d
 target_sources(spilo_router_proxy PRIVATE proxy/fresh_read.cpp proxy/gauge.cpp proxy/positions.cpp session.cpp)
 target_link_libraries(spilo_router_proxy PRIVATE spilo::config PostgreSQL::PostgreSQL)
 target_link_libraries(spilo_router_proxy PUBLIC spilo_router_protocol OpenSSL::SSL Threads::Threads PRIVATE spilo::core Boost::headers spilo_warnings spilo_sanitizers)
-# Each byte of each client passes this code, so a build for size compiles it for speed.
-if(CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_CXX_FLAGS_RELEASE MATCHES "-Os")
-  target_compile_options(spilo_router_protocol PRIVATE -O2 -fno-semantic-interposition)
-  target_compile_options(spilo_router_proxy PRIVATE -O2 -fno-semantic-interposition)
-endif()
 add_executable(spilo_router journal.cpp leaderless.cpp link.cpp members.cpp node_watch.cpp pooler/console.cpp pooler/pooler.cpp
   role_reader.cpp status_server.cpp watchdog.cpp worker.cpp main.cpp)
 set_target_properties(spilo_router PROPERTIES OUTPUT_NAME spilo-router)
 target_link_libraries(spilo_router PRIVATE spilo_router_proxy spilo::client spilo_control spilo::net spilo::open_store PostgreSQL::PostgreSQL yaml-cpp CLI11::CLI11
   spilo_examples_common spilo_warnings spilo_sanitizers)
+# Each byte of each client passes these libraries, so a build for size compiles them for speed, and with the
+# passes that QuickCompile.cmake leaves out. The linker keeps the first copy of each function of a template,
+# so their objects come first.
+if(CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_CXX_FLAGS_RELEASE MATCHES "-Os")
+  foreach(library spilo_router_protocol spilo_router_proxy)
+    target_compile_options(${library} PRIVATE -O2 -fno-semantic-interposition ${SPILO_ALL_PASSES})
+    target_link_options(spilo_router PRIVATE $<TARGET_OBJECTS:${library}>)
+  endforeach()
+endif()
 spilo_install_unit(spilo-router@.service)

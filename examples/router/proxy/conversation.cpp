@@ -5,21 +5,21 @@
 namespace router::proxy {
 namespace {
 
-// The messages with which the server completes a request of the extended protocol.
-std::string_view last_answers_to(char request) {
+// True for the messages with which the server completes a request of the extended protocol.
+bool completes(char request, char answer) {
   switch (request) {
     case 'P':
-      return "1";
+      return answer == '1';
     case 'B':
-      return "2";
+      return answer == '2';
     case 'C':
-      return "3";
+      return answer == '3';
     case 'D':
-      return "Tn";
+      return is_among(answer, "Tn");
     case 'E':
-      return "CIs";
+      return is_among(answer, "CIs");
     default:
-      return "";
+      return false;
   }
 }
 
@@ -28,7 +28,7 @@ std::string_view last_answers_to(char request) {
 std::string Remainder::skip(const Piece& piece) {
   within_message = !piece.last;
   // Flush and the messages of a COPY get no answer.
-  if (!piece.first || std::string_view("Hdcf").contains(piece.type)) return "";
+  if (!piece.first || is_among(piece.type, "Hdcf")) return "";
   // After an error in the extended protocol, a server also skips each Query.
   const bool ends = piece.type == 'S' || (!error.empty() && gets_ready_for_query(piece.type));
   return std::exchange(error, {}) + (ends ? std::exchange(ready, {}) : "");
@@ -83,7 +83,6 @@ std::optional<std::string> Conversation::open_requests() const {
 }
 
 void Conversation::begin_request(const Piece& piece) {
-  Request request{piece.type, {}};
   if (!open_batch_) batch_has_run_ = false;
   switch (piece.type) {
     case 'Q':
@@ -97,8 +96,6 @@ void Conversation::begin_request(const Piece& piece) {
       ++syncs_since_execute_;
       break;
     case 'P':
-      request.statement = piece.body.substr(0, piece.body.find('\0'));
-      break;
     case 'C':
     case 'D':
     case 'F':
@@ -126,7 +123,8 @@ void Conversation::begin_request(const Piece& piece) {
   }
   open_batch_ = !gets_ready_for_query(piece.type);
   if (!open_batch_) ++batch_ends_;
-  awaited_.push_back(std::move(request));
+  auto& request = awaited_.emplace_back(piece.type);
+  if (piece.type == 'P') request.statement = piece.body.substr(0, piece.body.find('\0'));
   if (skipping_) skip_to_sync();
 }
 
@@ -178,7 +176,7 @@ void Conversation::count_answer(char type) {
     if (type == 'Z') pop_request();
   } else if (type == 'E') {
     skip_to_sync();
-  } else if (last_answers_to(request).contains(type)) {
+  } else if (completes(request, type)) {
     pop_request();
   }
 }
@@ -199,11 +197,6 @@ void Conversation::skip_to_sync() {
   while (!awaited_.empty() && awaited_.front().type != 'S') pop_request();
   skipping_ = awaited_.empty();
   open_batch_ |= skipping_;
-}
-
-std::optional<std::string_view> Conversation::awaited_parse() const {
-  if (awaited_.empty() || awaited_.front().type != 'P') return std::nullopt;
-  return awaited_.front().statement;
 }
 
 bool Conversation::has_open_work() const {
@@ -255,7 +248,7 @@ bool Conversation::must_wait(const Piece& piece) const {
   if (!piece.first || open_batch_) return false;
   if (awaited_.empty()) return status_ == 'I';
   // A running COPY needs these.
-  return !std::string_view("dcfSH").contains(piece.type);
+  return !is_among(piece.type, "dcfSH");
 }
 
 }  // namespace router::proxy

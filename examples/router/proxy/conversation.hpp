@@ -44,7 +44,10 @@ class Conversation {
   // has answered the earlier requests.
   bool must_wait(const Piece& piece) const;
   // The statement's name, if the next answer is to a Parse.
-  std::optional<std::string_view> awaited_parse() const;
+  std::optional<std::string_view> awaited_parse() const {
+    if (awaited() != 'P') return std::nullopt;
+    return awaited_.front().statement;
+  }
   // True if the client expects no answer before the next ReadyForQuery.
   bool awaits_whole_answer() const { return !awaited_.empty() && flushes_ == 0; }
   bool awaits_ready_for_query() const { return batch_ends_ > 0; }

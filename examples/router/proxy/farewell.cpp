@@ -38,8 +38,7 @@ class Farewell final : public Task {
     bool found = false;
     consume(replies_.framer, stream_->in, buffer_size, [&](const Piece& piece) {
       // Flush and the messages of a COPY belong to an earlier request.
-      found = replies_.remainder.is_over() && piece.first &&
-              !std::string_view("Hdcf").contains(piece.type);
+      found = replies_.remainder.is_over() && piece.first && !is_among(piece.type, "Hdcf");
       if (!found) stream_->out += replies_.remainder.skip(piece);
       return !found;
     });

@@ -10,6 +10,12 @@ namespace {
 constexpr std::size_t room_for_notifications = 4 << 20;
 constexpr const char* cancelled_by_user = "canceling statement due to user request";
 
+// An idle buffer has no memory, and would grow in many steps for a run of short messages.
+void expect_bytes(std::string& buffer, std::size_t count) {
+  const auto size = buffer.size() + std::min(count, buffer_size);
+  if (size > buffer.capacity()) buffer.reserve(size);
+}
+
 }  // namespace
 
 Relay::Relay(Hub& hub, std::string key, Client client, Backend backend, Parameters reported)
@@ -124,6 +130,8 @@ void Relay::step() {
 }
 
 void Relay::forward_requests() {
+  if (client_.stream->in.empty()) return;
+  expect_bytes(backend_.stream->out, client_.stream->in.size());
   const auto forward = [&](const Piece& piece) {
     if (order_ != Order::go && holds(piece)) return false;
     if (fresh_ && !fresh_->admits(piece)) return false;
@@ -238,6 +246,7 @@ void Relay::read_answers() {
       take_answer(piece);
       return true;
     };
+    expect_bytes(client_.stream->out, due);
     consume(backend_.framer, stream.in, whole, take, rows_of_server);
   }
   check_server();

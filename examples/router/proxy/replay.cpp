@@ -16,7 +16,7 @@ struct Cause {
       // A COPY FROM needs its data, but an error can end it before the client does.
       while (talk.awaited() == 0 || talk.shown().copy) {
         const auto request = Framer().peek(requests.substr(size), longest_message);
-        const bool is_data = request && std::string_view("dcfHS").contains(request->type);
+        const bool is_data = request && is_among(request->type, "dcfHS");
         if (talk.awaited() != 0 && !is_data) break;
         if (!request) return;
         send(*request);

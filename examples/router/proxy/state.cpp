@@ -80,7 +80,7 @@ std::string ask_for_reports(std::string_view startup, bool for_reads) {
 }
 
 bool SessionState::take(const Piece& piece, std::optional<std::string_view> parsed) {
-  if (piece.first) catch_up(parsed);
+  if (piece.first && report_is_whole_) catch_up(parsed);
   if (piece.type == report_message) {
     reserve_for(piece, report_, largest_report);
     report_ += piece.body;
@@ -98,7 +98,7 @@ bool SessionState::take(const Piece& piece, std::optional<std::string_view> pars
       dropped_.clear();
       last_older_statement_ = last_statement_;
     }
-  } else if (piece.first && !std::string_view("NSAE").contains(piece.type)) {
+  } else if (piece.first && !is_among(piece.type, "NSAE")) {
     answers_ += piece.messages;
   }
   return false;

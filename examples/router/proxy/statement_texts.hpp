@@ -7,7 +7,7 @@ namespace router::proxy {
 
 // Query, Parse, Bind and FunctionCall.
 inline bool has_statement(const Piece& piece) {
-  return std::string_view("QPBF").contains(piece.type);
+  return is_among(piece.type, "QPBF");
 }
 
 // `Text` is std::string_view if the pieces and the state outlive this object unchanged, and otherwise

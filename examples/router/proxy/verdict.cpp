@@ -14,9 +14,10 @@ using Kind = Marker::Kind;
 // Calls `use` for each whole message.
 template <class Use>
 void for_each_message(std::string_view bytes, Use use) {
-  for (auto piece = Framer().peek(bytes, longest_message); piece && use(*piece);
-       piece = Framer().peek(bytes, longest_message))
+  while (const auto piece = Framer().peek(bytes, longest_message)) {
+    if (!use(*piece)) return;
     bytes.remove_prefix(piece->raw.size());
+  }
 }
 
 void take_reports(SessionState& state, std::string_view withheld) {
@@ -334,16 +335,11 @@ std::size_t due_answers(const Conversation& conversation,
   for_each_message(answers, [&](const Piece& piece) {
     if ((ends = ends_connection(piece))) return false;
     seen += piece.raw.size();
-    if (!std::string_view("D12CT~3ntIsV").contains(piece.type)) due = seen;
+    if (!is_among(piece.type, "D12CT~3ntIsV")) due = seen;
     return true;
   });
   // Without a Sync, a Flush can still ask for the answers, unless their server has ended.
   return ends || conversation.awaits_ready_for_query() ? due : answers.size();
-}
-
-bool ends_connection(const Piece& piece) {
-  return piece.type == last_word_message ||
-         (piece.type == 'E' && piece.first && piece.last && ServerError(piece.body).fatal);
 }
 
 }  // namespace router::proxy

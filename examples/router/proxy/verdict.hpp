@@ -116,6 +116,9 @@ std::size_t due_answers(const Conversation& conversation,
                         const Framer& framer,
                         std::string_view answers);
 // True for the module's last word, and for FATAL and PANIC.
-bool ends_connection(const Piece& piece);
+inline bool ends_connection(const Piece& piece) {
+  return piece.type == last_word_message ||
+         (piece.type == 'E' && piece.first && piece.last && ServerError(piece.body).fatal);
+}
 
 }  // namespace router::proxy

@@ -1,25 +1,11 @@
 #include "proxy/wire.hpp"
 
-#include <netinet/in.h>
-
 #include <algorithm>
-#include <cstring>
 
 namespace router::proxy {
-namespace {
 
-constexpr std::size_t header_size = 5;
-
-std::size_t size_of_message(std::string_view header) {
-  const std::size_t length = Reader(header.substr(1)).int32();
-  if (length < 4 || length > longest_message) violation("invalid message length");
-  return length + 1;
-}
-
-}  // namespace
-
-void violation(const std::string& sentence) {
-  throw Refusal("08P01", sentence);
+void violation(std::string_view sentence) {
+  throw Refusal("08P01", std::string(sentence));
 }
 
 std::string_view Reader::bytes(std::size_t count) {
@@ -91,46 +77,16 @@ ServerError::ServerError(std::string_view body) {
   }
 }
 
-std::optional<Piece> Framer::peek(std::string_view input, std::size_t whole) const {
-  if (missing_ > 0) {
-    if (input.empty()) return std::nullopt;
-    const auto part = input.substr(0, missing_);
-    return Piece{type_, part, part, false, part.size() == missing_};
-  }
-
-  if (input.size() < header_size) return std::nullopt;
-  const auto size = size_of_message(input);
-  if (input.size() < std::min(size, whole)) return std::nullopt;
-  const auto part = input.substr(0, size);
-  return Piece{input.front(), part, part.substr(header_size), true, part.size() == size};
-}
-
-void reserve_for(const Piece& piece, std::string& buffer, std::size_t limit) {
-  if (piece.first && !piece.last)
-    buffer.reserve(buffer.size() + std::min(size_of_message(piece.raw), limit) + buffer_size);
-}
-
 void extend_run(Piece& piece, std::string_view input) {
   if (!piece.first || !piece.last) return;
   auto end = piece.raw.size();
   while (input.size() - end >= header_size && input[end] == piece.type) {
-    std::uint32_t length = 0;
-    std::memcpy(&length, &input[end + 1], sizeof length);
-    length = ntohl(length);
+    const auto length = length_in(&input[end]);
     if (length < 4 || length >= input.size() - end) break;
     end += length + 1;
     ++piece.messages;
   }
   piece.raw = input.substr(0, end);
-}
-
-void Framer::take(const Piece& piece) {
-  type_ = piece.type;
-  offset_ += piece.raw.size();
-  if (piece.last)
-    missing_ = 0;
-  else
-    missing_ = (piece.first ? size_of_message(piece.raw) : missing_) - piece.raw.size();
 }
 
 }  // namespace router::proxy

@@ -1,7 +1,11 @@
 // The messages of PostgreSQL's protocol 3, as bytes.
 #pragma once
 
+#include <netinet/in.h>
+
+#include <algorithm>
 #include <cstdint>
+#include <cstring>
 #include <optional>
 #include <stdexcept>
 #include <string>
@@ -32,7 +36,7 @@ struct Refusal : std::runtime_error {
   std::string code;
   std::string original;  // the server's whole message, with DETAIL and HINT; can be empty
 };
-[[noreturn]] void violation(const std::string& sentence);
+[[noreturn]] void violation(std::string_view sentence);
 
 // Takes the fields of a message in order. Throws a Refusal at a field that the message lacks.
 class Reader {
@@ -69,6 +73,13 @@ struct ServerError {
   std::string code, text, routine, constraint;
 };
 
+// Unlike contains(), this needs no call. A pipeline has hundreds of messages for each system call.
+constexpr bool is_among(char type, std::string_view types) {
+  for (const char one : types)
+    if (one == type) return true;
+  return false;
+}
+
 // Query, FunctionCall and Sync.
 inline bool gets_ready_for_query(char request) {
   return request == 'Q' || request == 'F' || request == 'S';
@@ -78,6 +89,21 @@ inline bool gets_ready_for_query(char request) {
 inline void trim(std::string& buffer) {
   constexpr std::size_t idle_capacity = 128;
   if (buffer.empty() && buffer.capacity() > idle_capacity) buffer.shrink_to_fit();
+}
+
+inline constexpr std::size_t header_size = 5;
+
+inline std::size_t length_in(const char* header) {
+  std::uint32_t length = 0;
+  std::memcpy(&length, header + 1, sizeof length);
+  return ntohl(length);
+}
+
+// `input` has at least the header.
+inline std::size_t size_of_message(std::string_view input) {
+  const auto length = length_in(&input.front());
+  if (length < 4 || length > longest_message) violation("invalid message length");
+  return length + 1;
 }
 
 // A message, or a part of a long one.
@@ -90,7 +116,10 @@ struct Piece {
 };
 
 // Makes room for the whole message of this piece at once, up to `limit`, and for short ones after it.
-void reserve_for(const Piece& piece, std::string& buffer, std::size_t limit);
+inline void reserve_for(const Piece& piece, std::string& buffer, std::size_t limit) {
+  if (piece.first && !piece.last)
+    buffer.reserve(buffer.size() + std::min(size_of_message(piece.raw), limit) + buffer_size);
+}
 
 // The types of which a run of whole messages may pass as one piece.
 inline constexpr std::string_view rows_of_server = "Dd", rows_of_client = "d";
@@ -113,6 +142,32 @@ class Framer {
   std::uint64_t offset_ = 0;
 };
 
+// The piece is made in place: a copy just after its fields were written stalls the CPU.
+[[gnu::always_inline]] inline std::optional<Piece> Framer::peek(std::string_view input,
+                                                                std::size_t whole) const {
+  if (missing_ > 0) {
+    if (input.empty()) return std::nullopt;
+    const auto part = input.substr(0, missing_);
+    return std::optional<Piece>(std::in_place, type_, part, part, false, part.size() == missing_);
+  }
+
+  if (input.size() < header_size) return std::nullopt;
+  const auto size = size_of_message(input);
+  if (input.size() < std::min(size, whole)) return std::nullopt;
+  const auto part = input.substr(0, size);
+  return std::optional<Piece>(
+      std::in_place, input.front(), part, part.substr(header_size), true, part.size() == size);
+}
+
+inline void Framer::take(const Piece& piece) {
+  type_ = piece.type;
+  offset_ += piece.raw.size();
+  if (piece.last)
+    missing_ = 0;
+  else
+    missing_ = (piece.first ? size_of_message(piece.raw) : missing_) - piece.raw.size();
+}
+
 // Calls `use` for each piece of `input`, and removes the piece, until `use` returns false.
 template <class Use>
 void consume(
@@ -123,7 +178,7 @@ void consume(
     ~Eraser() { from.erase(0, count); }
   } used{input};
   while (auto piece = framer.peek(std::string_view(input).substr(used.count), whole)) {
-    if (rows.contains(piece->type)) extend_run(*piece, std::string_view(input).substr(used.count));
+    if (is_among(piece->type, rows)) extend_run(*piece, std::string_view(input).substr(used.count));
     if (!use(*piece)) return;
     framer.take(*piece);
     used.count += piece->raw.size();
