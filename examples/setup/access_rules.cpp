@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <iostream>
 #include <iterator>
+#include <ranges>
 #include <sstream>
 
 namespace setup {
@@ -44,11 +45,22 @@ bool suits_router(const Words& fields) {
          fields[3].contains('/');
 }
 
+// A netmask can precede the method, and options can follow it.
+bool asks_more_than_password(const Words& fields) {
+  const auto is_met = [](const std::string& word) {
+    return word == "scram-sha-256" || word == "md5" || word == "password" || word == "trust";
+  };
+  const auto rest = fields | std::views::drop(4);
+  return std::ranges::none_of(rest, is_met) ||
+         std::ranges::any_of(rest, [](auto& word) { return word.starts_with("clientcert"); });
+}
+
 }  // namespace
 
 Words repeat_rejections(Value& node, const Value& generated) {
   auto access = rules_of_user(node, generated, "router.access");
   const bool has_own_access = !access.empty();
+  const bool pools = node.find("router")->get_bool("pooling");
   Words missing;
   bool has_exception = false;
   for (const auto& rule : rules_of_user(node, generated, "postgresql.pg_hba")) {
@@ -56,14 +68,19 @@ Words repeat_rejections(Value& node, const Value& generated) {
     const Words fields(std::istream_iterator<std::string>(text), {});
     if (fields.size() < 5 || !fields[0].starts_with("host")) continue;
 
-    if (fields.back() != "reject")
+    // PostgreSQL applies such a rule to the router's connection, too.
+    const bool binds_router = fields[3] == "all" && !has_exception;
+    if (fields.back() != "reject") {
+      if (pools && !binds_router && asks_more_than_password(fields))
+        missing.push_back(without_options(rule));
       has_exception = true;
-    else if (fields[3] == "all" && !has_exception)
-      continue;  // PostgreSQL itself rejects the router's connection
-    else if (has_exception || !suits_router(fields))
+    } else if (binds_router) {
+      continue;
+    } else if (has_exception || !suits_router(fields)) {
       missing.push_back(rule);
-    else if (!std::ranges::contains(access, rule))
+    } else if (!std::ranges::contains(access, rule)) {
       access.push_back(rule);
+    }
   }
 
   for (auto& rule : words_at(generated, "router.access")) access.push_back(std::move(rule));

@@ -16,7 +16,8 @@ void settle_rule_order(Cluster& cluster,
 
 // On the pooled ports, PostgreSQL sees only the router's address, so a client would evade a rule that
 // rejects its network. Repeats such rules in router.access. `generated` is the node's document without
-// the user's settings. Returns the rules that the user must repeat by hand.
+// the user's settings. Returns the rules that the user must repeat by hand. With pooling, they
+// include those that ask a network for more than the stored password.
 Words repeat_rejections(Value& node, const Value& generated);
 
 }  // namespace setup

@@ -380,8 +380,7 @@ Value Directory::node_of(const Machine& machine) const {
   if (const auto missing = repeat_rejections(node, generated); !missing.empty())
     fail(
         "the settings of {}: pg_hba can't see all clients of a router, so the router's clients "
-        "could "
-        "evade '{}'. Write the rules for them into router.access",
+        "could evade '{}'. Write the rules for them into router.access",
         machine.name,
         missing.front());
   return node;

@@ -209,6 +209,22 @@ test_access_rules() {
   refuses "could evade 'hostssl all all 172.16.0.0/12 reject'" update demo
 }
 
+test_access_rules_with_pooling() {
+  local rule
+  setup create demo "${three[@]}" --pooling
+  with_rule() { echo "postgresql: {pg_hba: ['hostssl all all $1']}" >demo/settings.yml; }
+  for rule in '10.9.0.0/16 md5' '10.9.0.0 255.255.0.0 scram-sha-256' 'all ldap ldapserver=a'; do
+    with_rule "$rule"
+    setup update demo
+  done
+  for rule in cert 'md5 clientcert=verify-ca' 'ldap ldapbindpasswd=seKret'; do
+    with_rule "10.9.0.0/16 $rule"
+    refuses "could evade 'hostssl all all 10.9.0.0/16 ${rule%% *}'" update demo
+  done
+  echo 'router: {access: [hostssl all all 10.9.0.0/16 reject]}' >>demo/settings.yml
+  setup update demo
+}
+
 test_access_rules_of_earlier_release() {
   setup create demo "${three[@]}"
   sed -i /user_rules_first/d demo/cluster.yml
