@@ -26,11 +26,11 @@ add_dependencies(threaded_tests c_tests)
 # A supervisor that runs as root.
 if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
   spilo_c_program(front_supervisor supervisor.c spilo::c)
-  foreach(scenario IN ITEMS root update)
+  foreach(scenario IN ITEMS root update service)
     add_test(NAME front_supervisor_${scenario} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/supervisor_test.sh $<TARGET_FILE_DIR:front_supervisor> ${scenario})
     set_tests_properties(front_supervisor_${scenario} PROPERTIES LABELS slow TIMEOUT 900 SKIP_RETURN_CODE 77)
   endforeach()
-  spilo_long(front_supervisor_update)
+  spilo_long(front_supervisor_update front_supervisor_service)
 endif()
 
 add_test(NAME front_reference COMMAND ${CMAKE_COMMAND} -DSOURCE=${PROJECT_SOURCE_DIR} -DOUTPUT=${CMAKE_CURRENT_BINARY_DIR}/reference

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# supervisor_test.sh BIN root|update: runs agents in supervisor.c, as root.
+# supervisor_test.sh BIN root|update|service: runs agents in supervisor.c, as root.
 #   root    the agent's files and programs belong to the named user, and the supervisor stays root
 #   update  three supervisors replace themselves under load, and a failover follows
+#   service the node's service stays healthy in Consul between two agents
 set -uo pipefail
 BIN=$1 SCENARIO=$2 STORE=sqlite TTL=20 RETRY_TIMEOUT=5
-[ "$SCENARIO" = root ] || STORE=etcd REPLICATION_SETTINGS="silence_timeout: 2"
+[ "$SCENARIO" != update ] || STORE=etcd REPLICATION_SETTINGS="silence_timeout: 2"
+[ "$SCENARIO" != service ] || STORE=consul
 here=$(cd "$(dirname "$0")" && pwd)
 unset SUDO_UID SUDO_GID
 source "$here/../../examples/cluster.sh"
@@ -165,6 +167,38 @@ run_update() {
   writer_stop
   check "no commit is lost" grep -q '"missing": 0' <<<"$(writer_report "$began" --json)"
   replace_binary n1 follows n1 "$LEADER"
+}
+
+consul_shows() { http GET "$STORE_PORT" "/v1/$1" && [[ $HTTP_BODY == *"$2"* ]]; }
+is_healthy() { consul_shows 'health/service/demo?passing&tag=primary' demo/n1; }
+has_only_check() {
+  consul_shows agent/checks "$1" &&
+    [ "$(grep -o '"ServiceID":"demo/n1"' <<<"$HTTP_BODY" | wc -l)" = 1 ]
+}
+note_gap_until() {
+  is_healthy || gap=yes
+  "$@"
+}
+run_service() {
+  local gap=""
+  create n1
+  sed -i 's/^consul: {/&service_check_interval: 1s, /' "$WORK/n1.yml"
+  start_as_service n1
+  need "the service is healthy" soon is_healthy
+
+  detach n1
+  # An HTTP check of the service would run several times before this one expires.
+  http PUT "$STORE_PORT" /v1/agent/service/register \
+    '{"Name": "timer", "Check": {"TTL": "3s", "Status": "passing"}}'
+  need "the timer expires" soon note_gap_until consul_shows health/checks/timer critical
+  replace_binary n1 note_gap_until leads n1
+  need "the HTTP check is back" soon note_gap_until has_only_check 'HTTP GET'
+  check "the service was healthy all the time" test -z "$gap"
+
+  detach n1
+  check "without a next agent, it fails" soon consul_shows health/checks/demo critical
+  replace_binary n1 leads n1
+  check "until an agent returns" soon is_healthy
 }
 
 "run_$SCENARIO"

@@ -41,6 +41,15 @@ struct ServiceRegistration::Impl {
     co_return co_await http.request(url, std::move(request), deadline);
   }
 
+  Error refusal(const std::string& target, const net::HttpResponse& answer) const {
+    return Error(wire::meaning(answer.status(), wire::Kind::repeatable_write),
+                 fmt::format("consul {}: {}: status {}: {}",
+                             options.agent.origin(),
+                             target,
+                             answer.status(),
+                             answer.body().substr(0, 200)));
+  }
+
   // `absent`: the service is to be removed, so status 404 counts as success.
   Async<void> put(std::string target, std::string body, bool absent, TimePoint deadline) {
     net::HttpRequest request("PUT", target, std::move(body));
@@ -49,12 +58,49 @@ struct ServiceRegistration::Impl {
     if (answer.has_error()) co_return answer.error().in("consul");
     if (answer->ok() || (absent && answer->status() == 404))
       co_return boost::system::in_place_value;
-    co_return Error(wire::meaning(answer->status(), wire::Kind::repeatable_write),
-                    fmt::format("consul {}: {}: status {}: {}",
-                                options.agent.origin(),
-                                target,
-                                answer->status(),
-                                answer->body().substr(0, 200)));
+    co_return refusal(target, *answer);
+  }
+
+  Async<std::string> status_of_check(std::string id, TimePoint deadline) {
+    const std::string target = "/v1/agent/checks";
+    net::HttpRequest request("GET", target);
+    const auto answer = co_await send(std::move(request), deadline);
+    if (answer.has_error()) co_return answer.error().in("consul");
+    if (!answer->ok()) co_return refusal(target, *answer);
+    co_return wire::check_status(answer->body(), id);
+  }
+
+  Async<void> remove_check(const std::string& id, TimePoint deadline) {
+    return put("/v1/agent/check/deregister/" + net::escaped(id), "", true, deadline);
+  }
+
+  // Each new check comes before the old one goes, because a service without a check is healthy.
+  Async<void> await_next_agent(TimePoint deadline) {
+    if (!may_be_listed) co_return boost::system::in_place_value;
+    const auto id = wire::check_id(options);
+    const auto status = co_await status_of_check(id, deadline);
+    if (status.has_error()) co_return status.error();
+    if (*status != "passing") co_return boost::system::in_place_value;
+
+    const auto body = wire::bridge_request(options, wanted->ttl);
+    const auto bridged = co_await put("/v1/agent/check/register", body, false, deadline);
+    if (bridged.has_error()) co_return bridged;
+    co_return co_await remove_check(id, deadline);
+  }
+
+  Async<void> put_in(ServedNode node, TimePoint deadline) {
+    const auto id = wire::bridge_id(options);
+    Result<std::string> bridge = std::string();
+    if (may_have_bridge) bridge = co_await status_of_check(id, deadline);
+    if (bridge.has_error()) co_return bridge.error();
+    const auto body = wire::service_request(options, node, *bridge == "passing");
+    if (body.has_error()) co_return body.error();
+
+    may_be_listed = true;
+    auto done = co_await put("/v1/agent/service/register", *body, false, deadline);
+    if (done.has_value() && !bridge->empty()) done = co_await remove_check(id, deadline);
+    if (done.has_value()) may_have_bridge = false;
+    co_return done;
   }
 
   Async<void> take_out(TimePoint deadline) {
@@ -74,10 +120,7 @@ struct ServiceRegistration::Impl {
       if (out.has_value()) told = now;
       co_return out;
     }
-    const auto body = wire::service_request(options, *now);
-    if (body.has_error()) co_return body.error();
-    may_be_listed = true;
-    const auto done = co_await put("/v1/agent/service/register", *body, false, deadline);
+    const auto done = co_await put_in(*now, deadline);
     if (done.has_value()) {
       told = now;
       options.logger.info("registered with consul {} as {} of service {}",
@@ -120,6 +163,7 @@ struct ServiceRegistration::Impl {
   std::optional<ServedNode> wanted;
   std::optional<ServedNode> told;  // the state that the agent has acknowledged
   bool may_be_listed = false;      // also true if a registration was sent but not answered
+  bool may_have_bridge = true;     // from an earlier agent
 };
 
 ServiceRegistration::ServiceRegistration(asio::any_io_executor executor,
@@ -178,6 +222,10 @@ asio::awaitable<void> ServiceRegistration::run() {
 Async<void> ServiceRegistration::withdraw(TimePoint deadline) {
   if (!impl_->may_be_listed) co_return boost::system::in_place_value;
   co_return co_await impl_->take_out(deadline);
+}
+
+Async<void> ServiceRegistration::await_next_agent(TimePoint deadline) {
+  return impl_->await_next_agent(deadline);
 }
 
 }  // namespace spilo::consul

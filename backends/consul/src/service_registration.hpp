@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "net/http.hpp"
+#include "ports/checked_registry.hpp"
 #include "spilo/core/ids.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/ports/clock.hpp"
@@ -39,7 +40,10 @@ struct RegistrationOptions {
 // The service is registered again if it is missing, or if its tags name another role.
 // If the node vanishes, the agent removes the service after its check has failed for five ttls, but
 // at least for a minute.
-class ServiceRegistration final : public ServiceRegistry {
+//
+// Between two agents, a check with a TTL bridges the gap in place of the HTTP check.
+// FailuresBeforeCritical would not do: Consul ignores it until a check has passed once.
+class ServiceRegistration final : public ServiceRegistry, public CheckedRegistry {
  public:
   ServiceRegistration(boost::asio::any_io_executor executor,
                       Clock& clock,
@@ -51,6 +55,7 @@ class ServiceRegistration final : public ServiceRegistry {
   void show(ServedNode node) override;
   boost::asio::awaitable<void> run() override;
   Async<void> withdraw(TimePoint deadline) override;
+  Async<void> await_next_agent(TimePoint deadline) override;
 
  private:
   struct Impl;

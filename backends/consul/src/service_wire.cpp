@@ -37,7 +37,9 @@ std::string service_id(const RegistrationOptions& options) {
   return options.scope.str() + "/" + options.node.str();
 }
 
-Result<std::string> service_request(const RegistrationOptions& options, const ServedNode& node) {
+Result<std::string> service_request(const RegistrationOptions& options,
+                                    const ServedNode& node,
+                                    bool passing) {
   const auto scheme = node.conn_url.find("://");
   const auto server =
       net::Url::parse(scheme == std::string::npos ? "" : "http" + node.conn_url.substr(scheme));
@@ -56,6 +58,7 @@ Result<std::string> service_request(const RegistrationOptions& options, const Se
   check.set("HTTP", api->origin() + "/" + role)
       .set("Interval", options.check_interval)
       .set("DeregisterCriticalServiceAfter", duration_text(5 * node.ttl));
+  if (passing) check.set("Status", "passing");
   if (!options.check_tls_server_name.empty())
     check.set("TLSServerName", options.check_tls_server_name);
   auto request = json::Value::object();
@@ -67,6 +70,31 @@ Result<std::string> service_request(const RegistrationOptions& options, const Se
       .set("Check", std::move(check))
       .set("EnableTagOverride", true);
   return json::dump(request);
+}
+
+std::string check_id(const RegistrationOptions& options) {
+  return "service:" + service_id(options);
+}
+
+std::string bridge_id(const RegistrationOptions& options) {
+  return "next-agent:" + service_id(options);
+}
+
+std::string bridge_request(const RegistrationOptions& options, Duration ttl) {
+  auto request = json::Value::object();
+  request.set("ID", bridge_id(options))
+      .set("Name", "The node's next agent starts in time")
+      .set("ServiceID", service_id(options))
+      .set("TTL", duration_text(ttl))
+      .set("Status", "passing")
+      .set("DeregisterCriticalServiceAfter", duration_text(5 * ttl));
+  return json::dump(request);
+}
+
+std::string check_status(std::string_view checks, const std::string& id) {
+  const auto document = json::parse_or_null(checks);
+  const auto* check = document.find(id);
+  return check != nullptr ? check->get_string("Status") : "";
 }
 
 bool has_other_role(std::string_view service, std::string role) {

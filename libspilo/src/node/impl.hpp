@@ -105,7 +105,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   void serve();
   void start_registry();
   void replace_registry(std::unique_ptr<ServiceRegistry> next);
-  boost::asio::awaitable<void> stop_registry();
+  boost::asio::awaitable<void> stop_registry(bool in_order);
 
   boost::asio::any_io_executor executor;
   Clock& clock;

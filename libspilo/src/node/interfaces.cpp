@@ -6,6 +6,7 @@
 #include "doctor/store_facts.hpp"
 #include "impl.hpp"
 #include "parts.hpp"
+#include "ports/checked_registry.hpp"
 #include "rest/status_facts.hpp"
 
 namespace spilo {
@@ -14,6 +15,10 @@ using namespace std::chrono_literals;
 using boost::asio::awaitable;
 
 namespace {
+
+CheckedRegistry* checked(ServiceRegistry& registry) {
+  return dynamic_cast<CheckedRegistry*>(&registry);
+}
 
 // These calls share the ownership of the registry, because a reload can replace it.
 awaitable<void> run_registry(std::shared_ptr<ServiceRegistry> registry) {
@@ -24,6 +29,15 @@ awaitable<void> run_registry(std::shared_ptr<ServiceRegistry> registry) {
 awaitable<void> withdraw_from(std::shared_ptr<ServiceRegistry> registry, Clock& clock, Logger log) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
   const auto out = co_await registry->withdraw(clock.now() + 2s);
+  if (out.has_error()) log.warning("service registration: {}", out.error().text());
+}
+
+awaitable<void> await_next_agent(std::shared_ptr<ServiceRegistry> registry,
+                                 Clock& clock,
+                                 Logger log) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  if (checked(*registry) == nullptr) co_return;
+  const auto out = co_await checked(*registry)->await_next_agent(clock.now() + 1s);
   if (out.has_error()) log.warning("service registration: {}", out.error().text());
 }
 
@@ -160,6 +174,11 @@ void Node::Impl::start_registry() {
     const auto status = board.get();
     // A new agent says "stopped" until it has seen the server, which can have run all the time.
     if (!status->node && status->state == "stopped") return;
+    // Nor does a leader pass its check before the new agent has the lock.
+    if (checked(*registry) != nullptr && status->state == "running" && status->role != "replica" &&
+        !status->holds_lock)
+      return;
+
     ServedNode node;
     node.conn_url = status->identity.conn_url;
     node.api_url = status->identity.api_url;
@@ -186,13 +205,14 @@ void Node::Impl::replace_registry(std::unique_ptr<ServiceRegistry> next) {
   if (announced) start_registry();
 }
 
-awaitable<void> Node::Impl::stop_registry() {
+awaitable<void> Node::Impl::stop_registry(bool in_order) {
   if (registration == 0) co_return;
   board.unsubscribe(subscription);
   background->cancel(registration);
   // If PostgreSQL keeps running without the agent, leave the node in the service catalogue.
-  if (board.get()->state != "stopped") co_return;
-  co_await withdraw_from(registry, clock, logger);
+  const auto state = board.get()->state;
+  if (state == "stopped") co_await withdraw_from(registry, clock, logger);
+  if (state == "running" && in_order) co_await await_next_agent(registry, clock, logger);
 }
 
 }  // namespace spilo

@@ -271,10 +271,10 @@ Async<int> Node::Impl::live() {
   // If the work was cancelled, the cleanup must still run to its end.
   co_await boost::asio::this_coro::reset_cancellation_state();
   co_await boost::asio::this_coro::throw_if_cancelled(false);
-  if (server) server->stop(1s);
   use_credentials = nullptr;
   store_trials->cancel_all();
-  co_await stop_registry();
+  co_await stop_registry(status == 0);  // first, because the catalogue can check the REST port
+  if (server) server->stop(1s);
   // The last decision has noted how new the store was, for the next agent.
   if (supervisor) {
     const auto ignored = co_await postgres->remembered(clock.now() + 5s);  // it logs its errors
