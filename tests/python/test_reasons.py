@@ -18,6 +18,7 @@ import spilo
 from support import PATIENCE, Case, run_python
 
 LATER = datetime.now(timezone.utc) + timedelta(days=1)
+WAIT = 2  # seconds; wait() gives its reason only when they have passed
 CALLS: dict[str, Callable[[spilo.Client, str], object]] = {
     "state": lambda client, _: client.state(),
     "events": lambda client, _: client.events(),
@@ -27,6 +28,11 @@ CALLS: dict[str, Callable[[spilo.Client, str], object]] = {
     "versions": lambda client, _: client.versions(),
     "doctor": lambda client, _: client.doctor(),
     "risks": lambda client, member: client.risks(member),
+    "wait": lambda client, member: client.wait(member=member, timeout=WAIT),
+    "plan_switchover": lambda client, member: client.plan_switchover(member),
+    "plan_failover": lambda client, member: client.plan_failover(member),
+    "plan_restart": lambda client, member: client.plan_restart(member),
+    "plan_rolling_restart": lambda client, member: client.plan_rolling_restart([member]),
     "switchover": lambda client, member: client.switchover(member),
     "failover": lambda client, member: client.failover(member, accept_loss=True),
     "schedule_switchover": lambda client, member: client.schedule_switchover(LATER, member),
@@ -53,6 +59,7 @@ CALLS: dict[str, Callable[[spilo.Client, str], object]] = {
     "remove": lambda client, _: client.remove(),
 }
 HANDOVERS = "switchover failover schedule_switchover"
+PLANS = "plan_switchover plan_failover"
 ORDERS = "restart schedule_restart flush_restart reload reinit remove_member"
 
 # A member decides these, and names them in a header.
@@ -150,6 +157,9 @@ class ReasonsTest(Case):
         for name in names.split():
             self.fails(reason, lambda: CALLS[name](self.client, member), name)
 
+    def fails_to_wait(self, reason: str, **wishes: Any) -> None:
+        self.fails(reason, lambda: self.client.wait(timeout=WAIT, **wishes), "wait")
+
     def test_each_reason_of_the_manual_has_a_test(self) -> None:
         tests = Path(__file__).parents[1]
         page = (tests.parent / "libspilo/manual/reference/errors.md").read_text()
@@ -170,6 +180,8 @@ class ReasonsTest(Case):
         silent = self.enterContext(spilo.Client.from_url(self.silent_store()[0], "demo"))
         self.fails("store_unavailable", lambda: silent.state(timeout=0.1))
         self.fails("store_unavailable", lambda: silent.pause(timeout=0.1))
+        self.fails("store_unavailable", lambda: silent.wait(timeout=0.1))
+        self.fails("store_unavailable", lambda: silent.plan_switchover(timeout=0.1))
 
     def test_the_way_to_a_member(self) -> None:
         self.expect("member_denied", f"{HANDOVERS} {ORDERS} sessions patch_config pause")
@@ -181,7 +193,9 @@ class ReasonsTest(Case):
         self.fails("member_too_old", lambda: self.client.switchover("n2", no_terminate=True))
 
         self.put_members("http://127.0.0.1:1")
-        self.expect("member_unavailable", f"{ORDERS} sessions")
+        self.expect("member_unavailable", f"{ORDERS} sessions plan_restart")
+        self.expect("candidate_not_ready", "plan_switchover")
+        self.fails_to_wait("member_unavailable", member="n2", state="stopped")
         self.put_members(f"https://{self.address}")
         self.expect("member_tls", f"{ORDERS} sessions")
 
@@ -201,11 +215,14 @@ class ReasonsTest(Case):
     def test_the_names(self) -> None:
         named = "restart schedule_restart flush_restart rolling_restart reload reinit risks"
         self.expect("no_member", f"{HANDOVERS} {named}", "n9")
-        self.expect("already_leader", HANDOVERS, "n1")
+        self.expect("no_member", f"{PLANS} plan_restart plan_rolling_restart wait", "n9")
+        self.expect("already_leader", f"{HANDOVERS} {PLANS}", "n1")
+        self.fails("leader_mismatch", lambda: self.client.plan_switchover("n2", leader="n3"))
+        self.fails("leader_mismatch", lambda: self.client.plan_failover("n2", leader="n3"))
         self.fails("leader_mismatch", lambda: self.client.switchover("n2", leader="n3"))
         self.fails("leader_mismatch", lambda: self.client.failover("n2", leader="n3"))
         self.put_members(f"http://{self.address}", tags={"nofailover": True})
-        self.expect("no_candidate", HANDOVERS)
+        self.expect("no_candidate", f"{HANDOVERS} {PLANS}")
 
     def test_the_state_of_the_cluster(self) -> None:
         self.expect("no_upgrade", "abort_upgrade")
@@ -219,16 +236,30 @@ class ReasonsTest(Case):
         self.put("failover", None)
 
         self.put("upgrade", {"id": "1", "to": 18, "steps": [{"phase": "convert"}]})
-        self.expect("upgrade_running", f"{HANDOVERS} pause")
+        self.expect("upgrade_running", f"{HANDOVERS} {PLANS} plan_rolling_restart pause")
         self.fails("too_late", lambda: self.client.upgrade(18, keep="n2"))
         self.put("upgrade", None)
 
         self.put("config", {"pause": True})
-        self.expect("paused", "schedule_switchover schedule_restart")
+        self.expect("paused", "schedule_switchover schedule_restart plan_rolling_restart")
         self.put("config", None)
         self.expect("no_config", "config patch_config pause resume")
         self.put("leader", None)
         self.expect("no_leader", "switchover schedule_switchover remove_member demote_cluster")
+        self.expect("no_leader", "plan_switchover plan_rolling_restart wait")
+
+    def test_what_a_wait_lacks(self) -> None:
+        # Both members give this answer, so n2 does not stream.
+        self.stub.pages["/patroni"] = {"state": "running", "role": "primary", "xlog": {}}
+        self.client.wait(leader=True, timeout=PATIENCE)
+        self.fails_to_wait("degraded")
+        self.fails_to_wait("condition_unmet", member="n2", state="stopped")
+        self.put("failover", {"leader": "n1"})
+        self.fails_to_wait("busy")
+        self.put("config", {"pause": True})
+        self.fails_to_wait("paused")
+        self.put("upgrade", {"id": "1", "to": 18, "steps": [{"phase": "convert"}]})
+        self.fails_to_wait("upgrade_running")
 
     def test_what_a_stop_would_break(self) -> None:
         work = self.stub.pages["/work"] = {"stops": 0, "called_off": 0, "all": "a transaction"}
@@ -247,11 +278,14 @@ class ReasonsTest(Case):
 
         self.stub.pages["/logins"] = {"refused": {"n1": "no", "n2": "no"}}
         self.fails("login_mismatch", lambda: client.restart("n2", timeout=PATIENCE))
+        self.stub.pages["/patroni"]["xlog"] = {}
+        self.expect("login_mismatch", "plan_restart plan_switchover")
 
     def test_a_rolling_restart(self) -> None:
         self.put_members("http://127.0.0.1:1")
         self.put("config", {"loop_wait": 1})
         self.fails("degraded", lambda: self.client.rolling_restart(timeout=PATIENCE))
+        self.expect("degraded", "plan_rolling_restart")
 
     def test_an_election(self) -> None:
         first, second = (self.enterContext(spilo.Election(self.sqlite, "jobs", n)) for n in "ab")
