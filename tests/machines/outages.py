@@ -57,6 +57,18 @@ def disk_hang(site: Site, node: int) -> Iterator[None]:
         yield
 
 
+@contextmanager
+def switchover(site: Site, node: int) -> Iterator[None]:
+    site.order(f"ctl switchover --force --candidate n{random.choice(others(node))}")
+    yield
+
+
+@contextmanager
+def open_switchover(site: Site, node: int) -> Iterator[None]:
+    site.order("ctl switchover --force")
+    yield
+
+
 @dataclass(frozen=True)
 class Row:
     text: str
@@ -79,6 +91,8 @@ ROWS = {
     "etcd-load": Row(
         "the leader's machine is lost with etcd's leader, under load", with_etcd=True, loaded=True
     ),
+    "switchover": Row("a switchover to a named candidate", switchover),
+    "switchover-any": Row("a switchover without a candidate", open_switchover),
     "standby": Row("a standby's machine is lost", of_standby=True),
     "standby-remote": Row(
         "a standby's machine is lost, without a local router", of_standby=True, remote=True
