@@ -217,13 +217,23 @@ class Link::Observer {
       } catch (const std::exception& error) {
         publish(Status::unreachable);
         if (clock_now() - report_.answered > complain_after) complain(error.what());
-        wait(orders_.member.leads() ? soon() : ask_primary_after);
+        if (hands_over_ && report_.seen.hold_limit)
+          leave_old_primary_alone();
+        else
+          wait(orders_.member.leads() ? soon() : ask_primary_after);
       }
     }
   }
 
  private:
   using Status = Observation::Status;
+
+  // After a handover it returns as a standby. Each login that it refuses slows its shutdown.
+  void leave_old_primary_alone() {
+    const auto until = clock_now() + ask_primary_after;
+    for (auto now = clock_now(); now < until && !orders_.closed; now = clock_now())
+      wait(std::chrono::ceil<Duration>(until - now));
+  }
 
   // One session, until a hold has ended. The agent's session also ends when its server shuts down,
   // so only a new login shows that the server goes on.
@@ -245,6 +255,7 @@ class Link::Observer {
     report_.no_terminate = false;
     report_.survey = 0;
     report_.handover.reset();
+    hands_over_ = false;
     report_.leeway = {};
     report_.others_restore = false;
     unsurveyed_ = busy_ = false;
@@ -314,7 +325,21 @@ class Link::Observer {
         usual = std::clamp(
             std::chrono::ceil<Duration>(earliest_logins_ - clock_now()), Duration(0), usual);
       const bool moves = report_.others_restore || !stamp_.empty();
-      wait(promoting || moves || report_.survey != 0 ? soon() : usual, session.socket());
+      if (promoting)
+        await_promotion(session);
+      else
+        wait(moves || report_.survey != 0 ? soon() : usual, session.socket());
+    }
+  }
+
+  // Asks only for the role, because all routers share the server's CPUs with the promotion.
+  void await_promotion(Session& session) {
+    const auto until = clock_now() + ask_standby_after;
+    for (bool goes_on = true; goes_on;) {
+      const auto changed = last_change_;
+      wait(soon(), session.socket());
+      goes_on = last_change_ == changed && clock_now() < until &&
+                session.is_true("SELECT pg_is_in_recovery()");
     }
   }
 
@@ -477,8 +502,10 @@ class Link::Observer {
   // Returns true if a hold is announced.
   bool is_notified(Session& session) {
     const auto payloads = session.take_notifications();
-    if (const auto found = payloads.find("spilo_survey"); found != payloads.end())
+    if (const auto found = payloads.find("spilo_survey"); found != payloads.end()) {
       report_.handover = read_handover(found->second, session);
+      hands_over_ = !found->second.empty();
+    }
     const auto found = payloads.find("spilo_hold");
     if (found != payloads.end()) read_announcement(found->second, report_);
     return found != payloads.end();
@@ -573,6 +600,7 @@ class Link::Observer {
   Time last_change_ = clock_now();
   Time next_logins_{}, earliest_logins_{};
   RoleReader roles_;
+  bool hands_over_ = false;  // the last survey has announced a handover
   bool unsurveyed_ = false;  // the session has that lock, and names no stuck session
   bool busy_ = false;        // the session has that lock
   std::string stamp_;        // the second key of the session's lock WORKING; empty: it has none

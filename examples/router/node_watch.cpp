@@ -73,8 +73,9 @@ struct NodeWatch::Shared {
   std::string scope;
   spilo::net::TlsOptions tls;
   std::set<std::string> wanted, asked;  // origins; each asked one has a thread
-  int urgencies = 0;                    // counts how often `urgent` has begun
-  bool urgent = false, closed = false;
+  Pace pace = Pace::calm;
+  int urgencies = 0;  // counts how often the pace has risen
+  bool closed = false;
 
   std::vector<std::string> listed;  // the URLs in the last answer
   std::optional<Client::State> news;
@@ -94,9 +95,7 @@ class NodeWatch::Asker {
     std::unique_lock lock(shared_->mutex);
     while (is_wanted()) {
       ask(lock);
-      const int seen = shared_->urgencies;
-      shared_->changed.wait_until(
-          lock, next_turn(), [&] { return !is_wanted() || shared_->urgencies != seen; });
+      await_turn(lock);
     }
     shared_->asked.erase(origin_);
     shared_->problems.erase(origin_);
@@ -105,13 +104,23 @@ class NodeWatch::Asker {
  private:
   bool is_wanted() const { return !shared_->closed && shared_->wanted.contains(origin_); }
 
+  void await_turn(std::unique_lock<std::mutex>& lock) const {
+    for (bool waits = true; waits;) {
+      const int seen = shared_->urgencies;
+      const bool woken = shared_->changed.wait_until(
+          lock, next_turn(), [&] { return !is_wanted() || shared_->urgencies != seen; });
+      waits = woken && is_wanted() && shared_->pace == Pace::planned;
+    }
+  }
+
   Time next_turn() const {
-    if (shared_->urgent) return sent_ + between_urgent_questions;
+    if (shared_->pace == Pace::urgent) return sent_ + between_urgent_questions;
     const auto& all = shared_->wanted;
     const auto place = std::distance(all.begin(), all.find(origin_));
     const auto count = std::max<std::ptrdiff_t>(std::ssize(all), 1);
-    const auto now = std::chrono::floor<std::chrono::seconds>(clock_now());
-    return now + std::chrono::seconds(count - (now.time_since_epoch().count() + place) % count);
+    const auto length = shared_->pace == Pace::calm ? Duration(1000) : between_urgent_questions;
+    const auto turn = clock_now().time_since_epoch() / length;
+    return Time((turn + count - (turn + place) % count) * length);
   }
 
   void ask(std::unique_lock<std::mutex>& lock) {
@@ -187,7 +196,7 @@ NodeWatch::~NodeWatch() {
   shared_->changed.notify_all();
 }
 
-void NodeWatch::follow(const Settings& settings, bool urgent) {
+void NodeWatch::follow(const Settings& settings, Pace pace) {
   const std::lock_guard lock(shared_->mutex);
   shared_->scope = settings.scope;
   shared_->tls.ca_file = settings.nodes_cafile;
@@ -202,7 +211,7 @@ void NodeWatch::follow(const Settings& settings, bool urgent) {
     if (const auto url = spilo::net::Url::parse(text); url && (url->tls() || !needs_tls))
       wanted.insert(url->origin());
 
-  const bool begins = !std::exchange(shared_->urgent, urgent) && urgent;
+  const bool begins = std::exchange(shared_->pace, pace) < pace;
   if (begins) ++shared_->urgencies;
   if (std::exchange(shared_->wanted, wanted) != wanted || begins) shared_->changed.notify_all();
   // The destructor can't wait for a thread, because a DNS lookup can't be interrupted.

@@ -21,9 +21,14 @@ class NodeWatch {
   NodeWatch& operator=(const NodeWatch&) = delete;
   ~NodeWatch();
 
-  // Asks the configured nodes, and those that the last answer has listed. They take turns, one in
-  // each second. If `urgent`, all are asked at once, and again every 100 ms.
-  void follow(const Settings& settings, bool urgent);
+  enum class Pace {
+    calm,     // the nodes take turns, one in each second
+    planned,  // they take turns, one every 100 ms: each question costs a read of the store
+    urgent,   // all are asked at once, and again every 100 ms: any of them may be lost
+  };
+
+  // Asks the configured nodes, and those that the last answer has listed.
+  void follow(const Settings& settings, Pace pace);
   // The newest answer since the last call, or the reason why none has come for some seconds.
   std::optional<spilo::Expected<spilo::Client::State>> take_news();
   // What the newest answer says about reads without a leader.

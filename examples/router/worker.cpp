@@ -29,6 +29,15 @@ constexpr Duration to_resume = std::chrono::seconds(2);
 constexpr Duration retirement = std::chrono::hours(1);
 constexpr Duration settled_after = std::chrono::seconds(3);
 
+NodeWatch::Pace pace_for_nodes(const Routes& routes,
+                               const std::vector<Server>& servers,
+                               bool asks_store) {
+  using enum NodeWatch::Pace;
+  if (asks_store) return urgent;
+  if (!expects_other_leader(routes, servers)) return calm;
+  return routes.write.phase == Phase::holding ? planned : urgent;
+}
+
 class Worker {
  public:
   Worker(const std::optional<spilo::Client>& client,
@@ -100,7 +109,7 @@ class Worker {
     steer_poolers(routes, reports, alive);
     const auto progress = proxy_.progress();
     const bool asks_store = progress.asks_store && lacks_leader();
-    if (nodes_) nodes_->follow(settings_, asks_store || expects_other_leader(routes, servers));
+    if (nodes_) nodes_->follow(settings_, pace_for_nodes(routes, servers, asks_store));
     leaderless_.set_wanted(asks_store && !nodes_);
     confirm_holds(routes, reports, progress);
     // The agent looks for WORKING when it has the answer to its survey.

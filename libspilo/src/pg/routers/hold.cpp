@@ -105,8 +105,9 @@ std::string count_serving_routers() {
 }
 
 std::string announce_survey(const std::vector<std::string>& candidates) {
+  if (candidates.empty()) return "NOTIFY spilo_survey";
   // Each session costs a login on each candidate, and an election among more has too many losers.
-  if (candidates.empty() || candidates.size() > 2) return "NOTIFY spilo_survey";
+  if (candidates.size() > 2) return "NOTIFY spilo_survey, '[]'";
   json::Array payload;
   for (const auto& url : candidates) {
     const auto address = codec::parse_conn_url(url).value_or(codec::HostPort());
