@@ -10,6 +10,7 @@
 #include "guard/end_server.hpp"
 #include "impl.hpp"
 #include "server/replay_backlog.hpp"
+#include "wal/segment_filler.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -346,6 +347,10 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   }
   if (hands_over) co_await await_replay_of_standbys(session, clock, clock.now() + 5s);
   if (fast && checkpoint_first) co_await checkpoint_before_stop(writes);
+  // A demotion would count the filler as commits that the other site lacks.
+  if (hands_over && hold_mode != ha::HoldMode::none && !dynamic.standby_cluster)
+    co_await fill_segment(
+        session, clock, std::min<TimePoint>(clock.now() + 2s, may_write_until - 1s));
   if (fast) co_await leave_silent_readers(writes, starts_again);
 
   Hold hold(for_holds, hold_mode, writes);
