@@ -3,6 +3,7 @@
 #include "base/files.hpp"
 #include "impl.hpp"
 #include "model/verification.hpp"
+#include "wal/shutdown_segment.hpp"
 
 namespace spilo::pg {
 
@@ -116,8 +117,17 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   if (contact->answered && view.running()) libraries.look_after(view);
 
   if (!task_running) archive.end_own_wal_first(view);
-  if (!task_running && view.role == NodeView::Role::replica && !view.streaming)
-    co_await look_after_standby_without_stream(deadline);
+  if (task_running || view.role != NodeView::Role::replica || view.streaming) co_return view;
+
+  // The other site may archive its shutdown checkpoint.
+  if (configuration.restores() && !dynamic.standby_cluster &&
+      !configuration.keeps_site_restore_command()) {
+    const auto last = shutdown_segment(options.data_dir, {view.timeline, view.received});
+    if (!last.empty())
+      std::ignore = co_await note_archive_misses_aside(clock, options.data_dir, last);
+  }
+  const bool cancelled = co_await is_cancelled();
+  if (!task_running && !cancelled) co_await look_after_standby_without_stream(deadline);
   co_return view;
 }
 
