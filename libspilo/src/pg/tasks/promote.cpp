@@ -219,8 +219,14 @@ Async<void> PgController::Impl::restart_before_promotion(ha::Task* task, TimePoi
 // must wait for its standbys.
 Async<void> PgController::Impl::set_first_sync_names(SyncNames names, TimePoint deadline) {
   auto followed = followed_now();
-  auto set = co_await sync_commits.set(names, std::move(followed), deadline);
   const auto& seen = observer.last();
+  // The reload would start a WAL receiver for the last leader, and the promotion would wait until
+  // that receiver has failed.
+  const bool lost_stream = seen && seen->running() && seen->problem.empty() && !seen->streaming;
+  if (lost_stream && followed && !followed->conninfo.empty() &&
+      !configuration.keeps_site_restore_command())
+    followed = Following{.had_upstream = true};
+  auto set = co_await sync_commits.set(names, std::move(followed), deadline);
   if (set.has_error()) {
     // A server that accepts no connections can't tell whether commits would wait for standbys. They
     // do so from the beginning if the server is started with these names. Do not rely on
