@@ -175,8 +175,12 @@ bool waits_after_failed_start(Plan& plan) {
 bool waits_for_leader_role(Plan& plan, const Upstream& upstream) {
   const auto* leader = plan.leader_member();
   if (leader == nullptr || upstream.remote || leader->name != upstream.name) return false;
-  const bool leads =
-      leader->role == "primary" || leader->role == "promoted" || leader->role == "standby_leader";
+  // After a handover, a start would slow the promotion down, and its first commits need no start
+  // unless they wait for this server. Patroni's nodes, which have no `home`, stay "promoted" longer.
+  const bool can_wait = plan.is_primary() && plan.mem.released_at != TimePoint{} &&
+                        !plan.is_voter() && !leader->home.empty();
+  const bool leads = leader->role == "primary" || leader->role == "standby_leader" ||
+                     (leader->role == "promoted" && !can_wait);
   if (leads || server::answers_as_primary(plan, *leader)) return false;
   return plan.mention("waiting for {}, the leader, to run as a primary", leader->name.str());
 }
