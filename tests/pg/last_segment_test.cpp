@@ -19,6 +19,7 @@ struct ArchivingPair {
     DynamicConfig dynamic;
     dynamic.document = *json::parse(R"({"postgresql": {"parameters": {"wal_level": "logical"}}})");
     for (auto* node : {&primary, &standby}) {
+      dynamic.synchronous_mode = node == &standby;
       node->options.parameters.set("archive_mode", archive_mode)
           .set("archive_command", "true")
           .set("restore_command", "false")

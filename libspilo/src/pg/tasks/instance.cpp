@@ -347,8 +347,10 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   }
   if (hands_over) co_await await_replay_of_standbys(session, clock, clock.now() + 5s);
   if (fast && checkpoint_first) co_await checkpoint_before_stop(writes);
-  // A demotion would count the filler as commits that the other site lacks.
-  if (hands_over && hold_mode != ha::HoldMode::none && !dynamic.standby_cluster)
+  // A demotion would count the filler as commits that the other site lacks, and pg_upgrade as
+  // changes that a logical slot has not read.
+  const bool fills = hold_mode != ha::HoldMode::none && hold_mode != ha::HoldMode::upgrade;
+  if (hands_over && fills && !dynamic.standby_cluster)
     co_await fill_segment(
         session, clock, std::min<TimePoint>(clock.now() + 2s, may_write_until - 1s));
   if (fast) co_await leave_silent_readers(writes, starts_again);

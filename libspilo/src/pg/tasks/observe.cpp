@@ -119,8 +119,9 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   if (!task_running) archive.end_own_wal_first(view);
   if (task_running || view.role != NodeView::Role::replica || view.streaming) co_return view;
 
-  // The other site may archive its shutdown checkpoint.
-  if (configuration.restores() && !dynamic.standby_cluster &&
+  // The other site may archive its shutdown checkpoint. So may a primary that starts again, and
+  // without a synchronous mode the archive can then have commits that no standby has.
+  if (configuration.restores() && dynamic.synchronous_mode && !dynamic.standby_cluster &&
       !configuration.keeps_site_restore_command()) {
     const auto last = shutdown_segment(options.data_dir, {view.timeline, view.received});
     if (!last.empty())
