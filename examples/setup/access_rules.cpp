@@ -71,7 +71,7 @@ Words repeat_rejections(Value& node, const Value& generated) {
     // PostgreSQL applies such a rule to the router's connection, too.
     const bool binds_router = fields[3] == "all" && !has_exception;
     if (fields.back() != "reject") {
-      if (pools && !binds_router && asks_more_than_password(fields))
+      if (pools && !binds_router && fields[1] != "replication" && asks_more_than_password(fields))
         missing.push_back(without_options(rule));
       has_exception = true;
     } else if (binds_router) {
