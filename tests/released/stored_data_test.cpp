@@ -66,7 +66,10 @@ bool has_all_of(const json::Value& now, const json::Value& released) {
 
 void check_written_again(const std::string& now, const std::string& released) {
   INFO(released, " became ", now);
-  CHECK(has_all_of(json::parse(now).value(), json::parse(released).value()));
+  auto old = json::parse(released).value();
+  // This flag described a running agent before 0.5.0, which may not run beside this release.
+  if (old.is_object() && !old.get_bool("sets_defaults")) old.erase("can_upgrade");
+  CHECK(has_all_of(json::parse(now).value(), old));
 }
 
 }  // namespace
