@@ -1,4 +1,4 @@
-// Tells for how long a write of WAL has made no progress. The standbys replace such a primary: see
+// Tells for how long a write has made no progress. The standbys replace such a primary: see
 // src/runtime/stall_detector.hpp. Nothing here touches the disk.
 #include "module.h"
 
@@ -9,9 +9,14 @@
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
+#include "pgstat.h"
 #include "storage/lwlock.h"
+#include "storage/proc.h"
 #include "storage/shmem.h"
 #include "storage/spin.h"
+#if PG_VERSION_NUM >= 140000
+#include "utils/wait_event.h"
+#endif
 
 typedef struct Progress {
   XLogRecPtr written, flushed;
@@ -46,11 +51,22 @@ static bool is_writing_wal(void) {
   return false;
 }
 
+// All writers of a table can wait behind the process that extends it, and then none writes WAL.
+static bool is_extending_table(void) {
+  for (uint32 i = 0; i < ProcGlobal->allProcCount; ++i)
+    if (*(volatile uint32*)&ProcGlobal->allProcs[i].wait_event_info == WAIT_EVENT_DATA_FILE_EXTEND)
+      return true;
+  return false;
+}
+
 int64 wait_of_flush(int64 now) {
   if (disk == NULL || RecoveryInProgress()) return 0;
-  const bool writes = is_writing_wal();
-  const Progress progress = {
-      GetXLogWriteRecPtr(), end_of_flushed_wal(), writes ? count_device_writes() : 0};
+  const bool writes_wal = is_writing_wal();
+  const unsigned long device_writes =
+      writes_wal || is_extending_table() ? count_device_writes() : 0;
+  // Only the device shows the progress of a table, which may need no WAL.
+  const bool writes = writes_wal || device_writes != 0;
+  const Progress progress = {GetXLogWriteRecPtr(), end_of_flushed_wal(), device_writes};
 
   SpinLockAcquire(&disk->lock);
   if (!writes || disk->since == 0 || memcmp(&progress, &disk->seen, sizeof progress) != 0)

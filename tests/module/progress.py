@@ -5,12 +5,14 @@ import json
 import os
 import signal
 import socket
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
 
 import answers
-from answers import Request, Server, expect, run_tests, until
+from answers import WORK, Request, Server, expect, run_tests, until
+from protocol_client import query
 
 
 @contextlib.contextmanager
@@ -38,6 +40,32 @@ def test_flush_wait_shows_hung_write() -> None:
         assert own.ask("SHOW spilo.gate_wait") == "0"
     expect(request, "C")
     until(lambda: own.ask("SHOW spilo.flush_wait") == "0", "the end of the wait")
+
+
+def test_flush_wait_shows_hung_extension() -> None:
+    """The table and the WAL share a frozen file system, but no WAL is written."""
+    if os.getuid() != 0 or not os.path.exists("/dev/loop-control"):
+        print("skipped: a hung extension needs root and a loop device")
+        return
+    image, disk = WORK / "image", WORK / "disk"
+    disk.mkdir()
+    with contextlib.ExitStack() as stack:
+        subprocess.check_output(["mkfs.ext4", "-q", "-Elazy_itable_init=0", image, "200M"])
+        subprocess.check_call(["mount", "-o", "loop", image, disk])
+        stack.callback(subprocess.call, ["umount", "--lazy", disk])
+        disk.chmod(0o777)
+        server = Server("disk/data", ["wal_level=minimal", "max_wal_senders=0"])
+        stack.callback(server.stop)
+        writer = server.client()
+        insert = "INSERT INTO u SELECT generate_series(1, 1000)"
+        writer.ask(f"CREATE UNLOGGED TABLE u (n int); {insert}")
+        server.own.ask("CHECKPOINT")
+
+        subprocess.check_call(["fsfreeze", "--freeze", disk])
+        stack.callback(subprocess.call, ["fsfreeze", "--unfreeze", disk])
+        assert server.own.ask("SHOW spilo.flush_wait") == "0"
+        writer.send(query(insert))
+        until(lambda: int(server.own.ask("SHOW spilo.flush_wait")) > 100, "the wait")
 
 
 class SlowLink:
