@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# idle_cost.sh BIN [SECONDS]: prints the CPU time of an idle cluster as a multiple of that of Patroni's cluster. Both run at the same time on one
-# etcd, with libspilo's default timing unless TTL, LOOP_WAIT and RETRY_TIMEOUT are set. SILENCE_TIMEOUT=0 switches the probes off.
+# idle_cost.sh BIN [SECONDS]: prints the CPU time of an idle cluster as a multiple of that of
+# Patroni's cluster. Both run at the same time on one etcd, with libspilo's default timing unless
+# TTL, LOOP_WAIT and RETRY_TIMEOUT are set. SILENCE_TIMEOUT=0 switches the probes off.
 set -uo pipefail
 BIN=$(realpath "$1") STORE=etcd window=${2:-60} SCENARIO="idle cost" silence=${SILENCE_TIMEOUT:-1s}
 TTL=${TTL:-10} LOOP_WAIT=${LOOP_WAIT:-2} RETRY_TIMEOUT=${RETRY_TIMEOUT:-4} REPLICATION_SETTINGS=
@@ -20,17 +21,22 @@ for node in "${patronis[@]}"; do patroni_start "$node"; done
 
 is_whole() { # is_whole NODE…: sets LEADER
   local NODES=("$@")
-  find_leader && [ "$(sql "$LEADER" "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")" = 2 ]
+  find_leader &&
+    [ "$(sql "$LEADER" "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")" = 2 ]
 }
 need "Patroni's replicas stream" soon is_whole "${patronis[@]}"
 patroni_leader=$LEADER
 need "libspilo's replicas stream" soon is_whole "${ours[@]}"
 for node in "${ours[@]}"; do
-  [[ $node = "$LEADER" || $silence = 0 ]] || need "$node probes the leader" soon grep -q 'silence_timeout is armed' "$WORK/$node.log"
+  [[ $node = "$LEADER" || $silence = 0 ]] ||
+    need "$node probes the leader" soon grep -q 'silence_timeout is armed' "$WORK/$node.log"
 done
 
-# The background writer adds a record up to 15 s after the last change, and the nodes then publish their positions.
-wal_ends() { for node in "$LEADER" "$patroni_leader"; do sql "$node" 'SELECT pg_current_wal_lsn()'; done; }
+# The background writer adds a record up to 15 s after the last change, and the nodes then
+# publish their positions.
+wal_ends() {
+  for node in "$LEADER" "$patroni_leader"; do sql "$node" 'SELECT pg_current_wal_lsn()'; done
+}
 is_quiet() {
   local before
   before=$(wal_ends) && nap 20 && [ "$before" = "$(wal_ends)" ]

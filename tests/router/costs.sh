@@ -3,7 +3,8 @@
 
 show_ratio() { # show_ratio VALUE BASELINE UNIT WHAT…
   awk -v what="${*:4}" -v value="$1" -v baseline="$2" -v unit="$3" 'BEGIN {
-    printf "%6.2f times  %9.1f against %9.1f %-4s %s\n", value / baseline, value, baseline, unit, what }'
+    printf "%6.2f times  %9.1f against %9.1f %-4s %s\n",
+      value / baseline, value, baseline, unit, what }'
 }
 report() { show_ratio "$@" >&"$REPORT"; } # for `do`, whose output is the answer
 
@@ -18,7 +19,8 @@ login_time() { # login_time CONNINFO: in ms, with a first query
   need "$PG_BIN/pgbench" -nC -t 20 -f - "$1" <<<'SELECT 1' >"$WORK/last.log"
   awk '/^latency average/ { print $4 }' "$WORK/last.log"
 }
-compare_logins() { # compare_logins WHAT ROUTED DIRECT: both take turns, and the shortest time counts
+# compare_logins WHAT ROUTED DIRECT: both take turns, and the shortest time counts.
+compare_logins() {
   rm -f "$WORK"/{routed,direct}.ms
   for _ in $(seq "$COUNT"); do
     login_time "$2" >>"$WORK/routed.ms"
@@ -38,8 +40,10 @@ step_login_costs() {
   compare_logins SCRAM "$routed $unbound" "$direct $unbound"
   compare_logins 'channel binding' "$routed $bound" "$direct $bound"
 
-  start_balancer 'listen direct' '  bind 127.0.0.1:5001' '  mode tcp' "  server leader $(leader_host):5432"
-  compare_logins 'the PROXY protocol' "host=127.0.0.1 port=5000 $unbound" "host=127.0.0.1 port=5001 $unbound"
+  start_balancer 'listen direct' '  bind 127.0.0.1:5001' '  mode tcp' \
+    "  server leader $(leader_host):5432"
+  compare_logins 'the PROXY protocol' \
+    "host=127.0.0.1 port=5000 $unbound" "host=127.0.0.1 port=5001 $unbound"
   kill "$BALANCER"
 
   if command -v slapd >/dev/null; then

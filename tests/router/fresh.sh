@@ -175,7 +175,8 @@ step_fresh_costs() {
   measure_readers 6434 0
   show_ratio $((10 ** 9 / rate)) $((10 ** 9 / stale_rate)) ns \
     'the interval of fresh reads from 64 clients without writers, against stale ones'
-  show_ratio "$cost" "$COST" ns "the primary's CPU time for a fresh read, against a read that runs there"
+  show_ratio "$cost" "$COST" ns \
+    "the primary's CPU time for a fresh read, against a read that runs there"
   [ -z "$STRICT" ] || need test $((fresh - stale)) -le 500 -a "$share" -ge 95 \
     -a $((10 * cost)) -le "$COST" -a $((100 * rate)) -ge $((80 * stale_rate))
 }

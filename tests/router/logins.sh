@@ -74,7 +74,8 @@ step_node_rules() {
   use_node_rules
 }
 
-start_balancer() { # start_balancer [LINE…]: the recipe of the manual, before router 3, and further lines
+# start_balancer [LINE…]: the recipe of the manual, before router 3, and further lines.
+start_balancer() {
   recipe 'listen routers' | sed '/server r2/d; s/10.77.0.11:6434/127.0.0.1:7003 source 10.77.0.219/
     s/check port/check addr 127.0.0.3 port/' >"$WORK/haproxy.cfg"
   printf '%s\n' "$@" >>"$WORK/haproxy.cfg"
