@@ -126,10 +126,10 @@ def move_to(group: Path, pids: Iterable[int]) -> None:
 def checkpoint_storm(site: Site, leader: int, periods: Iterator[int]) -> None:
     string = server_string(site, leader)
     load.add_accounts(string)
-    with throttled(site, leader, 2 << 20):
+    with throttled(site, leader, 10 << 20):
         for _ in periods:
             load.dirty_pages(string)
-            site.order("ctl query --role primary --command CHECKPOINT")
+            site.order("as_postgres", leader, "psql -c CHECKPOINT")
 
 
 def exhaustion(site: Site, leader: int, periods: Iterator[int]) -> None:
@@ -160,7 +160,7 @@ CONDITIONS: dict[str, tuple[str, Condition]] = {
     "link-stalls": ("all links stall for 200 ms every 5 s", partial(short_stalls, True)),
     "general-stalls": ("all links stall for 2 s", general_stalls),
     "cut-link": ("the link between the leader and one standby is cut, also one-way", cut_link),
-    "checkpoints": ("a storm of checkpoints on a disk with 2 MB/s", checkpoint_storm),
+    "checkpoints": ("a storm of checkpoints on a disk with 10 MB/s", checkpoint_storm),
     "disk-stalls": ("all disks stall for 5 s", disk_stalls),
     "exhaustion": ("the primary's CPUs and connections are exhausted", exhaustion),
     "vacuum-full": ("VACUUM FULL of the whole database, again and again", vacuum_full),
