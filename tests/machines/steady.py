@@ -99,22 +99,29 @@ def disk_stalls(site: Site, leader: int, periods: Iterator[int]) -> None:
 
 
 @contextmanager
-def throttled(site: Site, node: int, bytes_a_second: int) -> Iterator[None]:
-    """Limits what PostgreSQL flushes to its disk, in one queue for WAL and checkpoints."""
-    top = Path("/sys/fs/cgroup/blkio")
-    if not top.exists():
-        print("skipped: the machine lacks the controller blkio of cgroup v1")
+def in_own_group(controller: str, pids: list[int]) -> Iterator[Path]:
+    top = Path("/sys/fs/cgroup") / controller
+    if not (top / "tasks").exists():
+        print(f"skipped: the machine lacks the controller {controller} of cgroup v1")
         sys.exit(77)
-    device = (WORK / f"disk{node}").stat().st_dev
     group = Path(mkdtemp(prefix="spilo-", dir=top))
     try:
+        move_to(group, pids)
+        yield group
+    finally:
+        while left := (group / "cgroup.procs").read_text().split():
+            move_to(top, map(int, left))
+        group.rmdir()
+
+
+@contextmanager
+def throttled(site: Site, node: int, bytes_a_second: int) -> Iterator[None]:
+    """Limits what PostgreSQL flushes to its disk, in one queue for WAL and checkpoints."""
+    device = (WORK / f"disk{node}").stat().st_dev
+    with in_own_group("blkio", site.server(node)) as group:
         limit = f"{os.major(device)}:{os.minor(device)} {bytes_a_second}"
         (group / "blkio.throttle.write_bps_device").write_text(limit)
-        move_to(group, site.server(node))
         yield
-    finally:
-        move_to(top, map(int, (group / "cgroup.procs").read_text().split()))
-        group.rmdir()
 
 
 def move_to(group: Path, pids: Iterable[int]) -> None:
@@ -133,9 +140,13 @@ def checkpoint_storm(site: Site, leader: int, periods: Iterator[int]) -> None:
 
 
 def exhaustion(site: Site, leader: int, periods: Iterator[int]) -> None:
-    """Each free connection computes without end, and writes no WAL."""
+    """Each free connection computes without end, and writes no WAL.
+
+    The machines share their CPUs. Without its own cgroup, the service would starve them all.
+    """
     string = server_string(site, leader)
-    with ExitStack() as sessions:
+    service = site.agent_and_guard(leader) + site.server(leader)
+    with in_own_group("cpu", service), ExitStack() as sessions:
         with suppress(psycopg2.OperationalError):
             while True:
                 sessions.enter_context(load.busy_session(string))
