@@ -171,8 +171,10 @@ class Site:
 
     def is_armed(self) -> bool:
         """All standbys would act on the silence of the leader."""
-        states = [self.ask(node, "/patroni")["spilo"].get("leader_probe") for node in self.nodes]
-        return states.count("armed") == len(self.nodes) - 1
+        answers = [self.ask(node, "/patroni") for node in self.nodes]
+        states = [answer["spilo"].get("leader_probe") for answer in answers]
+        has_promised = any(answer.get("failsafe_mode_is_active") for answer in answers)
+        return states.count("armed") == len(self.nodes) - 1 and not has_promised
 
     def await_whole(self) -> int:
         """Returns the leader."""
