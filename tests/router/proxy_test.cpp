@@ -6,6 +6,8 @@
 #include "proxy/hints.hpp"
 #include "proxy/login.hpp"
 #include "proxy/plan.hpp"
+#include "proxy/proxy.hpp"
+#include "support/child.hpp"
 
 namespace router::proxy {
 namespace {
@@ -493,6 +495,22 @@ TEST_CASE_FIXTURE(Fuzzer, "proxy: any bytes are relayed unchanged, or refused") 
       const Startup startup(piece.body);
       CHECK(!startup.identity.user.empty());
     });
+  }
+}
+
+TEST_CASE("a proxy without clients stays idle while the servers' positions change") {
+  const spilo::test::TempDir run_dir;
+  const Listeners listeners;
+  Proxy proxy(listeners, run_dir.path(), {[] {}, [] {}});
+  Plan plan;
+  plan.door = Plan::Door::handed_over;
+  proxy.follow(plan);
+  REQUIRE(spilo::test::wait_until([&] { return proxy.is_idle(); }, std::chrono::seconds(60)));
+
+  for (std::uint64_t position = 1; position <= 100; ++position) {
+    plan.servers[{"n1", 5432}].position = position;
+    proxy.follow(plan);
+    REQUIRE(proxy.is_idle());
   }
 }
 

@@ -79,7 +79,7 @@ class Proxy::Loop {
     bool changed = false, stop = false;
     Progress progress;
     Counts counts;
-    bool idle = false;
+    std::optional<Plan::Door> idle_behind;  // none: it has a client
   } shared;
 
  private:
@@ -197,7 +197,8 @@ class Proxy::Loop {
     const std::lock_guard lock(mutex);
     shared.progress = std::move(progress);
     shared.counts = std::move(counts);
-    shared.idle = !shared.changed && hub_.relays.empty() && arrivals_.empty();
+    const bool is_empty = hub_.relays.empty() && arrivals_.empty();
+    shared.idle_behind = is_empty ? std::optional(hub_.plan.door) : std::nullopt;
     if (changed) callbacks_.on_progress();
   }
 
@@ -316,7 +317,6 @@ void Proxy::follow(Plan plan) {
   if (plan == loop_->shared.plan) return;
   loop_->shared.plan = std::move(plan);
   loop_->shared.changed = true;
-  loop_->shared.idle = false;
   ::eventfd_write(loop_->alarm.get(), 1);
 }
 
@@ -332,7 +332,7 @@ Counts Proxy::counts() const {
 
 bool Proxy::is_idle() const {
   const std::lock_guard lock(loop_->mutex);
-  return loop_->shared.idle;
+  return loop_->shared.idle_behind == loop_->shared.plan.door;
 }
 
 }  // namespace router::proxy

@@ -27,7 +27,8 @@ class Proxy {
   void follow(Plan plan);
   Progress progress() const;
   Counts counts() const;
-  // True if the proxy has acted on the last plan, and has no client.
+  // True if the proxy has acted on the last plan's door, and has no client. Other changes do not
+  // count: in a busy cluster, each plan has new positions.
   bool is_idle() const;
 
  private:
