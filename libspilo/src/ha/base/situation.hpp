@@ -159,8 +159,10 @@ struct Situation {
   // True if the server runs as a primary, but its disk has not finished a write for a while, so no
   // commit ends. Reads from memory still work.
   bool disk_hangs() const {
-    return node != nullptr && node->accepts_writes() && mem.disk_waits_since != TimePoint{} &&
-           node->observed_at >= mem.disk_waits_since + times::hung_disk;
+    return node != nullptr && node->accepts_writes() && disk_has_waited(times::hung_disk);
+  }
+  bool disk_has_waited(Duration time) const {
+    return mem.disk_waits_since != TimePoint{} && node->observed_at >= mem.disk_waits_since + time;
   }
   std::string disk_problem() const {
     return fmt::format("commits wait: the disk has not finished a write for {:.0f}s",

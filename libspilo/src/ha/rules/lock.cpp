@@ -292,9 +292,7 @@ bool replace_old_grant(Plan& plan) {
 // Whether the standbys may have revoked the lock because this server or its disk hangs.
 bool is_stalled(const Situation& s) {
   if (s.paused || s.restored || !s.cluster->sync.gated) return false;
-  const auto since = s.mem.disk_waits_since;
-  return s.node->process == NodeView::Process::hung ||
-         (since != TimePoint{} && s.node->observed_at >= since + times::stalled_leader / 4);
+  return s.node->process == NodeView::Process::hung || s.disk_has_waited(times::stalled_leader / 4);
 }
 
 bool reclaim_lock(Plan& plan) {

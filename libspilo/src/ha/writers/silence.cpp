@@ -116,7 +116,7 @@ std::string_view to_text(LeaderFault fault) noexcept {
     case LeaderFault::server:
       return "its PostgreSQL has given no answer for 3s";
     case LeaderFault::disk:
-      return "its disk has finished no write of WAL for 3s";
+      return "its disk has finished no write for 3s";
   }
   return {};
 }
