@@ -30,6 +30,9 @@ until_true 120 at_least n1 1 'full '
 wal_is_apart n1
 answers n1 'SHOW huge_pages' off || die "the server may use huge pages"
 grep -q '^huge_pages = off' "$work/n1.volume/pgroot/data/postgresql.base.conf" || die "initdb has tried huge pages"
+postmaster=$(head -n 1 "$work/n1.volume/pgroot/data/postmaster.pid")
+server_nice=$(in_container n1 cut -d ' ' -f 19 "/proc/$postmaster/stat")
+((server_nice == 19 || server_nice == $(nice) + 10)) || die "the server does not yield to its agent"
 
 say "so have a copy of the leader, a restored replica and a clone of the running server"
 start_node 2 WALE_BACKUP_THRESHOLD_PERCENTAGE=0

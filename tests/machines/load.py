@@ -1,8 +1,9 @@
 """What makes a database one in use: pgbench's data, dirty pages and transactions."""
 import subprocess
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
+from typing import Any
 
 import psycopg2  # type: ignore[import]
 
@@ -24,19 +25,23 @@ def fill(string: str) -> None:
 
 
 @contextmanager
-def busy_session(string: str) -> Iterator[None]:
-    """A session whose backend computes meanwhile."""
+def busy_sessions(string: str, cancel: Callable[[], None]) -> Iterator[None]:
+    """Takes all free connections. Their backends then compute, until `cancel` signals them."""
 
-    def compute() -> None:
-        with suppress(psycopg2.Error):
+    def compute(session: Any) -> None:
+        with closing(session), suppress(psycopg2.Error):
             ask(session, "DO 'BEGIN LOOP END LOOP; END'")
 
-    with closing(connect(string)) as session:
-        thread = threading.Thread(target=compute)
+    threads = []
+    with suppress(psycopg2.OperationalError):
+        while True:
+            threads.append(threading.Thread(target=compute, args=[connect(string)], daemon=True))
+    for thread in threads:
         thread.start()
-        yield
+    yield
+    for thread in threads:
         while thread.is_alive():
-            session.cancel()
+            cancel()
             thread.join(1)
 
 

@@ -4,10 +4,11 @@ The last step is a control: a cut of the leader must cause one, long before its 
 """
 import itertools
 import os
+import signal
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
@@ -18,7 +19,7 @@ import load
 from clients import TABLE, acks_of, await_acks, lost_rows, query, running, server_string
 from clients import writers_for
 from machines import APPLICATION, NODES, Failure, Site, both_ways, now, others, parser_of, say
-from machines import WORK, started, wait_until
+from machines import WORK, send, started, wait_until
 from relay import MACHINES, relayed
 
 # A condition gets the site, the leader, and the numbers of its periods. These end when the time is
@@ -146,10 +147,11 @@ def exhaustion(site: Site, leader: int, periods: Iterator[int]) -> None:
     """
     string = server_string(site, leader)
     service = site.agent_and_guard(leader) + site.server(leader)
-    with in_own_group("cpu", service), ExitStack() as sessions:
-        with suppress(psycopg2.OperationalError):
-            while True:
-                sessions.enter_context(load.busy_session(string))
+
+    def cancel() -> None:
+        send(signal.SIGINT, site.pids(leader, ") DO"))
+
+    with in_own_group("cpu", service), load.busy_sessions(string, cancel):
         for _ in periods:
             with suppress(psycopg2.OperationalError):
                 query(string, "SELECT")

@@ -36,6 +36,24 @@ TEST_CASE("a frozen postmaster is hung, although old connections answer") {
   CHECK(node.observe().process == State::crashed);
 }
 
+TEST_CASE("a primary does not stay hung if each login takes longer than an observation") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.sql("ALTER SYSTEM SET post_auth_delay = 2"));
+  REQUIRE_OK(node.sql("SELECT pg_reload_conf()"));
+  REQUIRE(node.observe_until([&](auto&) { return node.value("SHOW post_auth_delay") == "2s"; }));
+  node.agent();
+  REQUIRE(node.observe(1s).process == State::hung);
+  CHECK(wait_until([&] { return node.observe(1s).running(); }, 60s));
+
+  REQUIRE_OK(
+      node.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE "
+               "application_name = 'libspilo' AND pid <> pg_backend_pid()"));
+  CHECK(wait_until([&] { return node.observe(1s).answered_late_at != TimePoint{}; }, 60s));
+  REQUIRE_OK(node.stop(ha::StopMode::immediate));
+}
+
 TEST_CASE("a frozen postmaster is hung, although `listen` has a host name") {
   Bench bench;
   Node node(bench, "n1");

@@ -11,10 +11,12 @@ step_three_nodes() {
   app 'SELECT 1' # at once, without a retry
   healthy
   install_on 1 | grep -x 'Nothing to change.' || die "a repetition changes something"
+  [ "$(nice_of spilod) $(nice_of postgres)" = '-10 0' ] || die "the agent has no priority"
   on 1 spilo-setup install n1 --dry-run 2>warnings # an installed machine needs no option
   ! has_old_etcd || grep '^warning: .* is etcd 3.4' warnings
 }
 
+nice_of() { on 1 ps -C "$1" -o ni= | sort -u | xargs; }
 has_old_etcd() { on 1 etcd --version | grep >/dev/null -E 'etcd Version: 3\.4\.([12]?[0-9]|30)$'; }
 unfit_machine() {
   name_of[1]=n2

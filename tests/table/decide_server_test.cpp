@@ -508,6 +508,22 @@ TEST_CASE("machine: an observation from before a crash does not show that the se
   CHECK(crashed_at(NodeView::Process::running, 4s, 4s) == TimePoint{});
 }
 
+TEST_CASE("machine: the wait for a hung primary begins again with each late answer") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  auto view = *c.facts.node;
+  view.process = NodeView::Process::hung;
+  const auto hung_since = [&](Duration observed, Duration answered) {
+    view.observed_at = t0 + observed;
+    view.answered_late_at = t0 + answered;
+    machine.step(t0 + observed, {}, ha::PostgresObserved{view});
+    return machine.memory().hung_since;
+  };
+  CHECK(hung_since(10s, 1s) == t0 + 10s);
+  CHECK(hung_since(20s, 18s) == t0 + 18s);
+  CHECK(hung_since(30s, 18s) == t0 + 18s);
+}
+
 TEST_CASE("machine: a replica may copy logical slots again after a new copy or a failover") {
   auto c = healthy();
   ha::Machine machine(c.id);

@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -357,6 +358,7 @@ pid_t keep_backups(const Backups& plan, bool json) {
   if (plan.own.address.empty()) return 0;
   if (const pid_t child = ::fork(); child != 0) return child;
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  ::setpriority(PRIO_PROCESS, 0, 10);  // as the server in a container: see os/priority.hpp
   for (;;) {
     const pid_t worker = ::fork();
     if (worker == 0) {

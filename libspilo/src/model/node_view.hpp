@@ -121,6 +121,8 @@ struct NodeView {
   std::vector<HistoryLine> history;
   bool can_rewind = false;  // the server has checksums or wal_log_hints, and pg_rewind exists
   TimePoint observed_at{};  // when the observation began
+  // When a hung primary has last answered, although too late for an observation. Zero: never.
+  TimePoint answered_late_at{};
   // Identifies this copy of the data, this boot of the machine and the device: see same_data().
   // Empty: there are no data.
   std::string home;

@@ -20,6 +20,7 @@ void note_state(ServerMemory& memory, const NodeView& view, bool has_task, TimeP
   const bool unready = !view.has_started() && (view.process == NodeView::Process::hung ||
                                                view.process == NodeView::Process::starting);
   if (unready && memory.hung_since == TimePoint{}) memory.hung_since = now;
+  if (unready) memory.hung_since = std::max(memory.hung_since, view.answered_late_at);
   note_since(memory.stopping_since, view.process == NodeView::Process::stopping && !has_task, now);
   note_since(memory.shut_down_at, view.has_shut_down(), now);
   note_since(memory.disk_full_since, view.accepts_writes() && view.disk_full, now);

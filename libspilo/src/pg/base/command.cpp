@@ -28,6 +28,7 @@
 #include "os/forks.hpp"
 #include "os/host_programs.hpp"
 #include "os/pidfd.hpp"
+#include "os/priority.hpp"
 #include "os/spawn.hpp"
 
 namespace spilo::pg {
@@ -257,7 +258,10 @@ Result<pid_t> start_program(const Command& command, int output, int lock) {
               .own_session = true};
   if (lock >= 0) order.descriptors.push_back(lock);
   const auto [pid, problem] = spawn(std::move(order));
-  if (problem == 0) return pid;
+  if (problem == 0) {
+    rank_below_agent(pid);
+    return pid;
+  }
 
   const auto hint = script_hint(command);
   return Error(errc::command_failed,

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <utility>
 
 #include "guard/end_server.hpp"
 #include "model/codec.hpp"
@@ -164,12 +165,15 @@ boost::asio::awaitable<void> Observer::look_at_silent_server(NodeView* view,
 
   // A refused connection is no sign of a lock. For example, the server can't start new processes,
   // and would not serve clients after a promotion either.
-  const bool refused = error.is(errc::unavailable);
-  if (view->process == NodeView::Process::hung && view->role == NodeView::Role::replica &&
-      !refused) {
+  if (view->process != NodeView::Process::hung || error.is(errc::unavailable)) co_return;
+  if (view->role == NodeView::Role::replica) {
     const auto limit = std::max<TimePoint>(deadline, clock_.now() + 1s);
     const auto looked = co_await look_for_lock(view, file, limit);
     if (looked.has_error()) log_.debug("{}", looked.error().text());
+  } else {
+    view->answered_late_at = answered_late_at_;
+    if (!background_.closed() && !std::exchange(warms_up_, true))
+      background_.spawn(warm_up_session(file), "a session for a slow primary");
   }
 }
 

@@ -117,6 +117,8 @@ class Observer : Part {
 
   // ---- server_answer.cpp ----
   Async<void> ask_server(NodeView* view, const PostmasterFile& file, TimePoint deadline);
+  Async<void> warm_up_session(PostmasterFile file);
+  Async<Rows> query_state(Connection* connection, bool with_settings, TimePoint deadline);
   Async<void> ask_connection(Connection* connection, NodeView* view, TimePoint deadline);
   void look_after_paused_replay(const NodeView& view);
   Async<void> resume_replay();
@@ -160,6 +162,8 @@ class Observer : Part {
   // True if this standby has stopped its replay, because the primary has higher parameters. Only
   // noted while the cluster is paused: otherwise the server is restarted.
   bool replay_lacks_parameters_ = false;
+  bool warms_up_ = false;           // warm_up_session() runs
+  TimePoint answered_late_at_{};    // in that function
   pid_t settings_of_ = 0;           // the postmaster whose settings were read last
   bool has_module_ = false;         // of that postmaster
   bool started_as_before_ = false;  // see NodeView::started_as_before

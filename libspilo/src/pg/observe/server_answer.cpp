@@ -22,6 +22,8 @@ using namespace std::chrono_literals;
 
 namespace {
 
+constexpr Duration longest_warm_up = 20s;
+
 // Gets everything that an observation needs from a running server in one round trip. The role is
 // read once. Some functions fail on a primary or on a standby, so a CASE calls them only in the
 // other role.
@@ -221,6 +223,17 @@ std::vector<WalSender> wal_senders(const json::Value& answer) {
   return out;
 }
 
+// Without an observation, the agent neither judges a disk nor replaces a lost standby.
+bool serves_commits(const Rows& rows, const SystemId& ours) {
+  if (rows.text(0, system_id) != ours.str() || rows.is_true(0, waits_for_disk)) return false;
+  const auto confirms = [](const WalSender& sender) {
+    return sender.sync_state == "sync" || sender.sync_state == "quorum";
+  };
+  return rows.text(0, sync_names).empty() ||
+         (check_json_columns(rows).has_value() &&
+          std::ranges::any_of(wal_senders(json_in(rows, senders)), confirms));
+}
+
 }  // namespace
 
 Async<void> Observer::ask_server(NodeView* view, const PostmasterFile& file, TimePoint deadline) {
@@ -241,20 +254,43 @@ Async<void> Observer::ask_server(NodeView* view, const PostmasterFile& file, Tim
   co_return Error(errc::timed_out, "PostgreSQL closes our connections");
 }
 
-Async<void> Observer::ask_connection(Connection* connection, NodeView* view, TimePoint deadline) {
-  const bool with_settings = pending_.is_due(clock_.now()) || settings_of_ != view->postmaster_pid;
+// A login and its first observation cost the server far more CPU time than a later one. On saturated
+// CPUs, no new session would answer in time. Even if later observations fail, too, these answers
+// show that the server is only slow.
+Async<void> Observer::warm_up_session(PostmasterFile file) {
+  const auto deadline = clock_.now() + longest_warm_up;
+  auto opened = co_await Connection::open(clock_, session_.params(file, true), deadline);
+  bool is_warm = opened.has_value();
+  for (const bool with_settings : {true, false})
+    for (bool again = is_warm; again;) {
+      const auto rows = co_await query_state(opened->get(), with_settings, deadline);
+      is_warm = rows.has_value();
+      if (is_warm && last_ && serves_commits(*rows, last_->system_id))
+        answered_late_at_ = clock_.now();
+      again = !is_warm && (*opened)->usable() && (*opened)->sqlstate() == "57014";
+    }
+  warms_up_ = false;
+  if (!is_warm || postmaster_.pid() != file.pid) co_return Result<void>{};
+  session_.give_back(std::move(*opened));
+  background_.changed();
+  co_return Result<void>{};
+}
+
+Async<Rows> Observer::query_state(Connection* connection, bool with_settings, TimePoint deadline) {
   std::string names = "{";
   for (const auto& [name, value] : configuration_.settings().fixed)
     names += (names.size() > 1 ? "," : "") + name;
-  names += "}";
+  return connection->query_prepared(with_settings ? "observe_settings" : "observe",
+                                    fmt::format(observation, with_settings),
+                                    {names + "}"},
+                                    deadline);
+}
 
-  const std::vector<std::string> params{names};
-  const char* statement = with_settings ? "observe_settings" : "observe";
-  const auto sql = fmt::format(observation, with_settings);
-
+Async<void> Observer::ask_connection(Connection* connection, NodeView* view, TimePoint deadline) {
+  const bool with_settings = pending_.is_due(clock_.now()) || settings_of_ != view->postmaster_pid;
   Result<Rows> rows = Error(errc::unavailable);
   for (int attempt = 0; attempt < 2; ++attempt) {
-    rows = co_await connection->query_prepared(statement, sql, params, deadline);
+    rows = co_await query_state(connection, with_settings, deadline);
     // Try the statement twice: it fails if the recovery ends while the server computes the columns.
     if (rows.has_value() || !connection->usable()) break;
   }
