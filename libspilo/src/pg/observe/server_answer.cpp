@@ -22,7 +22,13 @@ using namespace std::chrono_literals;
 
 namespace {
 
-constexpr Duration longest_warm_up = 20s;
+// Without an observation, the agent neither judges a disk nor replaces a lost standby.
+constexpr const char* id_if_commits_can_end = R"(
+SELECT system_identifier FROM pg_control_system()
+WHERE NOT EXISTS (SELECT FROM pg_stat_get_activity(NULL)
+    WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event ~* '^wal(init)?(write|sync)$')
+  AND (current_setting('synchronous_standby_names') = '' OR
+    EXISTS (SELECT FROM pg_stat_get_wal_senders() WHERE sync_state IN ('sync', 'quorum'))))";
 
 // Gets everything that an observation needs from a running server in one round trip. The role is
 // read once. Some functions fail on a primary or on a standby, so a CASE calls them only in the
@@ -223,17 +229,6 @@ std::vector<WalSender> wal_senders(const json::Value& answer) {
   return out;
 }
 
-// Without an observation, the agent neither judges a disk nor replaces a lost standby.
-bool serves_commits(const Rows& rows, const SystemId& ours) {
-  if (rows.text(0, system_id) != ours.str() || rows.is_true(0, waits_for_disk)) return false;
-  const auto confirms = [](const WalSender& sender) {
-    return sender.sync_state == "sync" || sender.sync_state == "quorum";
-  };
-  return rows.text(0, sync_names).empty() ||
-         (check_json_columns(rows).has_value() &&
-          std::ranges::any_of(wal_senders(json_in(rows, senders)), confirms));
-}
-
 }  // namespace
 
 Async<void> Observer::ask_server(NodeView* view, const PostmasterFile& file, TimePoint deadline) {
@@ -255,22 +250,26 @@ Async<void> Observer::ask_server(NodeView* view, const PostmasterFile& file, Tim
 }
 
 // A login and its first observation cost the server far more CPU time than a later one. On saturated
-// CPUs, no new session would answer in time. Even if later observations fail, too, these answers
-// show that the server is only slow.
+// CPUs, no new session would answer in time. The cheap question shows that the server is only slow,
+// even if no observation succeeds.
 Async<void> Observer::warm_up_session(PostmasterFile file) {
-  const auto deadline = clock_.now() + longest_warm_up;
+  const auto deadline = clock_.now() + 1min;
   auto opened = co_await Connection::open(clock_, session_.params(file, true), deadline);
-  bool is_warm = opened.has_value();
+  Result<Rows> rows = Error(errc::unavailable);
+  if (opened.has_value())
+    rows = co_await (*opened)->query("SET statement_timeout = '10s'", deadline);
   for (const bool with_settings : {true, false})
-    for (bool again = is_warm; again;) {
-      const auto rows = co_await query_state(opened->get(), with_settings, deadline);
-      is_warm = rows.has_value();
-      if (is_warm && last_ && serves_commits(*rows, last_->system_id))
+    for (bool again = rows.has_value(); again;) {
+      const auto serving = co_await (*opened)->query(id_if_commits_can_end, deadline);
+      if (serving.has_value() && !serving->empty() && last_ &&
+          serving->text(0, 0) == last_->system_id.str())
         answered_late_at_ = clock_.now();
-      again = !is_warm && (*opened)->usable() && (*opened)->sqlstate() == "57014";
+      rows = co_await query_state(opened->get(), with_settings, deadline);
+      again = rows.has_error() && (*opened)->usable() && (*opened)->sqlstate() == "57014";
     }
+  if (rows.has_value()) rows = co_await (*opened)->query("RESET statement_timeout", deadline);
   warms_up_ = false;
-  if (!is_warm || postmaster_.pid() != file.pid) co_return Result<void>{};
+  if (rows.has_error() || postmaster_.pid() != file.pid) co_return Result<void>{};
   session_.give_back(std::move(*opened));
   background_.changed();
   co_return Result<void>{};
