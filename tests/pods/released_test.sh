@@ -56,7 +56,8 @@ eval "$commands"
 say "the routers of chart 0.6 refuse no login during its upgrade"
 released_chart routed 307807c3
 h install db routed "${values[@]}" --set router.enabled=true --wait --timeout 10m >/dev/null
-run_client PGPASSWORD_APP <<'SCRIPT'
+run_client PGPASSWORD_APP <<SCRIPT
+export PGPASSWORD=$(secret_of db-role-app password) # a declared role has its own Secret
 export PGHOST=db-router PGPORT=6434 PGUSER=app PGDATABASE=postgres PGCONNECT_TIMEOUT=120
 while sleep 0.5; do psql -Xc '' && echo admitted; done
 SCRIPT
