@@ -16,7 +16,8 @@ step_three_nodes() {
   ! has_old_etcd || grep '^warning: .* is etcd 3.4' warnings
 }
 
-nice_of() { on 1 ps -C "$1" -o ni= | sort -u | xargs; }
+# Of the oldest process with that name: a test restore has a server of its own.
+nice_of() { on 1 ps -C "$1" --sort=start_time -o ni= | awk 'NR == 1 { print $1 }'; }
 has_old_etcd() { on 1 etcd --version | grep >/dev/null -E 'etcd Version: 3\.4\.([12]?[0-9]|30)$'; }
 unfit_machine() {
   name_of[1]=n2
