@@ -13,12 +13,12 @@ spilo_router_story(story access certificates reads switchover=2 holds=5 router_f
   settings full_server slow_logins=2)
 spilo_router_story(newest newest settings switchover shutdown no_refusals)
 spilo_router_story(planned switchover=5 holds=5 restart=2 rolling_restart sigterm=2 long_transaction hold_expires sessions
-  revoke shutdown_in_hold last_transactions store_url)
+  revoke reloads=100 shutdown_in_hold last_transactions store_url)
 spilo_router_story(planned_repeated switchover=50 holds=40)
 spilo_router_story(faults leader_killed=3 leader_cut leader_frozen agent_killed agent_frozen pgbouncer_killed sessions_frozen
   replicas_lose_store store_away=60 without_store systemd)
 spilo_router_story(newest_long newest access certificates reads switchover=2 holds=5 sessions slow_logins=2 router_fails
-  last_transactions shutdown_in_hold drivers=2 migration)
+  reloads=50 last_transactions shutdown_in_hold drivers=2 migration)
 spilo_router_story(newest_repeated newest switchover=10 holds=40)
 spilo_router_story(sessions three_drivers=2 session_state session_survey spares cancelled_begins
   open_requests lost_scripts replayed_stops random_sessions=4 lagging_reads

@@ -2,8 +2,9 @@
 // connections drops each arriving client until a login succeeds. A login that PAUSE or RELOAD
 // interrupts counts as failed, and so does one to a crashed server.
 //
-// So a planned change first waits for the logins. If one is too slow, or a server has crashed, a
-// pause lets the clients queue: PgBouncer drops no client that already waits.
+// So a planned change first waits for the logins, and then happens in a pause. A paused PgBouncer
+// drops no client, and later none that already waits. If the pause has interrupted a login, it lasts
+// until the clients have queued.
 #include "pooler/pooler.hpp"
 
 #include <fmt/ranges.h>
@@ -159,10 +160,10 @@ void Pooler::steer(const Route& route, const Endpoints& alive) {
   if (!route.paused() && file.mark != loaded_) overwrite_private(file_path(), file.text);
 
   const auto now = clock_now();
-  if (interrupts_logins(route, file) && has_logins()) {
+  if (interrupts_logins(route, file)) {
     if (!postponed_since_) postponed_since_ = now;
-    if (now < *postponed_since_ + to_finish_logins) return;
-    queue_clients(route);
+    if (has_logins() && now < *postponed_since_ + to_finish_logins) return;
+    pause_for_change(route);
   }
   postponed_since_.reset();
 
@@ -176,24 +177,26 @@ void Pooler::steer(const Route& route, const Endpoints& alive) {
 bool Pooler::interrupts_logins(const Route& route, const PoolerFile& file) const {
   if (is_paused()) return false;
   if (route.paused()) return route.phase == Phase::holding || !followed_;
-  return moves_to(route) || renew_ || file.mark != loaded_;
+  return !followed_ || followed_->servers != route.servers || followed_->phase != route.phase ||
+         renew_ || file.mark != loaded_;
 }
 
-bool Pooler::moves_to(const Route& route) const {
-  return may_be_paused() || followed_->servers != route.servers || followed_->phase != route.phase;
-}
-
-// Also shrinks the pools: a pool that has reached its size begins no further login.
+// Also shrinks the pools. Then only an empty pool begins a login, and only for a client that waits.
 bool Pooler::has_logins() {
-  const Commands shrink = {"SET default_pool_size = 1"};
+  const Commands shrink = {"SET default_pool_size = 1", "SET min_pool_size = 0"};
   if (std::exchange(adjusted_, shrink) != shrink) console_->run(shrink);
   return std::ranges::any_of(console_->run({"SHOW POOLS"}), is_logging_in);
 }
 
-void Pooler::queue_clients(Route route) {
-  end_warm_up();
-  queue_until_ = clock_now() + to_queue;
+// PgBouncer runs both commands at once, so no login can begin between them.
+void Pooler::pause_for_change(Route route) {
+  Commands commands = {"SHOW POOLS"};
+  append(commands, for_port("PAUSE"));
+  if (std::ranges::any_of(console_->run(commands), is_logging_in))
+    queue_until_ = clock_now() + to_queue;
+
   route.phase = Phase::holding;
+  followed_ = route;
   pause(route);
 }
 
@@ -208,19 +211,15 @@ void Pooler::pause(const Route& route) {
 }
 
 void Pooler::serve(const Route& route, const PoolerFile& file, const Endpoints& alive) {
-  const bool was_paused = may_be_paused();
-  const bool moves = moves_to(route);
-  if (moves) recovering_until_ = clock_now() + to_recover;
+  if (is_paused()) {
+    recovering_until_ = clock_now() + to_recover;
+    // After a major upgrade, RECONNECT also makes PgBouncer forget the old server_version.
+    console_->run({"RECONNECT"});
+    renew_ = false;
+    if (route.phase == Phase::serving) end_transactions(alive);
 
-  if (moves || renew_ || file.mark != loaded_) {
-    // After a major upgrade, RECONNECT makes PgBouncer forget the old server_version.
-    if (was_paused) console_->run({"RECONNECT"});
-    if (was_paused && route.phase == Phase::serving) end_transactions(alive);
-
-    const bool interrupted = reload(file, moves && route.phase == Phase::serving);
+    resume(file, route.phase == Phase::serving);
     followed_ = route;
-    // An empty pool can begin a login at the last moment.
-    if (interrupted) return queue_clients(route);
     if (warms_up(route)) return;
   }
 
@@ -228,27 +227,23 @@ void Pooler::serve(const Route& route, const PoolerFile& file, const Endpoints& 
   adjust();
 }
 
-// Loads the file, and ends a pause. Returns true if a login was under way.
-bool Pooler::reload(const PoolerFile& file, bool warm_up) {
-  Commands commands = {"SHOW POOLS"};
+void Pooler::resume(const PoolerFile& file, bool warm_up) {
+  Commands commands;
   if (file.mark != loaded_) commands.emplace_back("RELOAD");
-  if (std::exchange(renew_, false)) commands.emplace_back("RECONNECT");
   adjusted_ = adjustments();
   append(commands, adjusted_);
-  if (!followed_) commands.emplace_back("PAUSE");  // otherwise RESUME can be refused
-  if (may_be_paused()) append(commands, for_port("RESUME"));
+  append(commands, for_port("RESUME"));
   if (warm_up && !closed_ && console_->version() < lacks_suspend) {
     append(commands, {"SET suspend_timeout = 0", "SUSPEND"});
     suspended_since_ = clock_now();
   }
-  const bool interrupted = std::ranges::any_of(console_->run(commands), is_logging_in);
+  console_->run(commands);
 
   loaded_ = file.mark;
   if (console_->setting("syslog_ident") != file.mark)
     log_line(
         "ERROR",
         "PgBouncer has refused a setting; see its message above, and correct router.pgbouncer");
-  return interrupted;
 }
 
 // A suspended PgBouncer reads nothing from idle clients, but opens connections for those that already

@@ -58,12 +58,11 @@ class Pooler {
   PoolerFile file_for(const Route& route) const;
   void steer(const Route& route, const Endpoints& alive);
   bool interrupts_logins(const Route& route, const PoolerFile& file) const;
-  bool moves_to(const Route& route) const;
   bool has_logins();
-  void queue_clients(Route route);
+  void pause_for_change(Route route);
   void pause(const Route& route);
   void serve(const Route& route, const PoolerFile& file, const Endpoints& alive);
-  bool reload(const PoolerFile& file, bool warm_up);
+  void resume(const PoolerFile& file, bool warm_up);
   bool warms_up(const Route& route);
   void end_warm_up();
   void end_transactions(const Endpoints& alive);
@@ -71,7 +70,6 @@ class Pooler {
   Commands adjustments() const;
   void adjust();
   bool is_paused() const { return followed_ && followed_->paused(); }
-  bool may_be_paused() const { return !followed_ || followed_->paused(); }
   std::string file_path() const { return directory_ + "/pgbouncer.ini"; }
 
   Service service_;
