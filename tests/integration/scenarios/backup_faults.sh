@@ -2,8 +2,8 @@
 # fail. Between the faults, databases are dropped, parameters raised, transactions prepared, and a
 # drill is tried. Then each listed backup and some marked points are restored and checked.
 #
-# Variables: DURATION is the time with faults in seconds (600). SEED selects the faults; the output
-# shows it. backup_problems.sh has the cluster.
+# Variables: each fault happens FAULT_ROUNDS times (1). SEED chooses their order and details; the
+# output shows it. backup_problems.sh has the cluster.
 
 declare -A FAULTS_DONE
 
@@ -57,10 +57,8 @@ repository_away() { # repository_away DIRECTORY: for some seconds, at times with
 fault_unmounted() { repository_away empty; }
 fault_unreadable() { repository_away closed; }
 
-one_fault() {
-  local fault type by_hand=""
-  choose fault switchover leader_killed machine_lost backup_frozen service_killed \
-    unmounted unreadable
+one_fault() { # one_fault NAME
+  local fault=$1 type by_hand=""
   choose type full diff incr scheduled scheduled
   find_leader
   sql "$LEADER" "update ballast set text = md5(text) where id / 2000 = $((RANDOM % 50))"
@@ -217,11 +215,11 @@ restore_marks() {
 }
 
 scenario_backup_faults() {
-  local seed=${SEED:-$((SRANDOM % 32768))} end fault node restored=0 refused=0 incomplete=0
+  local seed=${SEED:-$((SRANDOM % 32768))} end fault left node restored=0 refused=0 incomplete=0
   local schedules="schedule: '*/3 * * * *', schedule_diff: '*/2 * * * *'"
   schedules+=", schedule_incr: '* * * * *'"
   [ -z "$WORK" ] || end_cluster
-  say "SEED=$seed DURATION=${DURATION:=600}"
+  say "SEED=$seed FAULT_ROUNDS=${FAULT_ROUNDS:=1}"
   RANDOM=$seed
   FIRST_EVENT=$RANDOM FIRST_TARGET=$RANDOM
   mounted_cluster "keep: 8, $schedules, processes: 1" n1 n2 n3
@@ -237,10 +235,14 @@ scenario_backup_faults() {
   need "the earlier ones expire" soon backup_on n1 pgbackrest expire --repo1-retention-full=1
   since
 
-  end=$((SECONDS + DURATION))
-  while [ $SECONDS -lt $end ]; do
-    one_event
-    one_fault
+  for _ in $(seq "$FAULT_ROUNDS"); do
+    left=(switchover leader_killed machine_lost backup_frozen service_killed unmounted unreadable)
+    while [ ${#left[@]} != 0 ]; do
+      choose fault "${left[@]}"
+      read -ra left <<<"${left[*]/$fault/}"
+      one_event
+      one_fault "$fault"
+    done
   done
   for fault in "${!FAULTS_DONE[@]}"; do say "${FAULTS_DONE[$fault]} times: $fault"; done
   judge
