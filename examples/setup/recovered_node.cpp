@@ -3,6 +3,7 @@
 #include <sys/wait.h>
 
 #include "config/sample.hpp"
+#include "model/session_timeouts.hpp"
 #include "pg/base/scram.hpp"
 #include "setup/node_file.hpp"
 
@@ -126,7 +127,8 @@ Value RecoveredNode::configuration() const {
 common::Outcome RecoveredNode::psql(const std::string& sql) const {
   const auto sockets = split(text_at(node_, "postgresql.parameters.unix_socket_directories"), ',');
   return run_as_postgres(
-      {"PGOPTIONS=-c client_min_messages=error -c default_transaction_read_only=off",
+      {"PGOPTIONS=-c client_min_messages=error -c default_transaction_read_only=off " +
+           spilo::internal_session_options(0),
        "PGTZ=UTC",
        "PGDATESTYLE=ISO",
        "psql",

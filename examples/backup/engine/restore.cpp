@@ -22,6 +22,7 @@
 #include "common/system/files.hpp"
 #include "common/system/lookup.hpp"
 #include "config/archiving.hpp"
+#include "model/session_timeouts.hpp"
 #include "spilo/core/ids.hpp"
 
 namespace backup {
@@ -241,6 +242,8 @@ void compare_with_leader(const RestoreOptions& options,
       "'{}')::bigint::text END FROM pg_control_system()",
       system_id,
       backup.stop_lsn);
+  // A leader that waits for this standby answers only an internal session.
+  ::setenv("PGOPTIONS", spilo::internal_session_options(0).c_str(), 1);
   const auto asked =
       run({"psql", "-XAtqw", "-d", options.connstring + " dbname=postgres", "-c", query}, 20s);
   if (!asked.ok()) fail("the leader does not tell its position: {}", asked.words());
