@@ -25,7 +25,9 @@ break_unit() { # break_unit N UNIT: the unit does not start until mend_unit
   printf '[Service]\nExecStartPre=false\n' >"machine$1/etc/systemd/system/$2.service.d/broken.conf"
 }
 mend_unit() { rm -r "machine$1/etc/systemd/system/$2.service.d"; }
-superuser() { as_postgres "$1" psql -XAtq -v ON_ERROR_STOP=1 app -c "$2"; }
+superuser() { # superuser N SQL: also reads commits that no standby has confirmed
+  as_postgres "$1" PGOPTIONS='-c spilo.internal=on' psql -XAtq -v ON_ERROR_STOP=1 app -c "$2"
+}
 is_primary() { [ "$(superuser "$1" 'SELECT pg_is_in_recovery()')" = f ]; }
 router_is_open() { timeout 5 bash -c ": </dev/tcp/10.0.0.$1/6434"; }
 has_rows() { spilo-writer report --file "$1" --node "$connection" >lost || die "$(<lost)"; }
