@@ -110,7 +110,7 @@ def markers_tell_the_outcome() -> None:
         ("COPY parts FROM '/dev/null'", "none"),
         ("COPY (VALUES (1)) TO PROGRAM 'cat >one'", "o"),
         ("COPY parts FROM 'one'", "o"),
-        ("BEGIN; TRUNCATE parts; ROLLBACK", "o"),
+        ("TRUNCATE parts; SELECT 1 / 0", "o"),
         ("CREATE EXTENSION file_fdw; CREATE SERVER files FOREIGN DATA WRAPPER file_fdw", "f"),
         ("CREATE FOREIGN TABLE file (n int) SERVER files OPTIONS (filename 'one')", "f"),
         ("CREATE FOREIGN TABLE job (n int) SERVER files OPTIONS (program 'echo 1')", "f"),

@@ -96,7 +96,7 @@ scenario_backup_upgrade() {
   drop_table n1 100
   before=$MOMENT
   upgrade_succeeds --force
-  need "the upgraded data get a backup" soon has_backups ".version == \"$TO\""
+  need "the upgraded data get a backup" soon has_backups ".version == \"$TO\" and .stop + 1 < now"
   need "n2 streams" soon replicas_stream
   need "a switchover" ctl_says 0 switchover --candidate n2 --force
   drop_table n2 200

@@ -78,8 +78,8 @@ scenario_backup_rollback() {
     backup_refuses "members run: n1, n2" n2 restore-cluster --force
   first=$(backup_on n1 list --json | jq -c 'map(.label)')
   rolls_back
-  need "the old version gets a new backup" \
-    soon has_backups ".version == \"$FROM\" and (.label as \$one | $first | index(\$one) | not)"
+  need "the old version gets a new backup, and its last second is over" soon has_backups \
+    ".version == \"$FROM\" and .stop + 1 < now and (.label as \$one | $first | index(\$one) | not)"
   need "n1 streams" soon replicas_stream
   drop_table n2 200
   table_comes_back "$MOMENT" 200
