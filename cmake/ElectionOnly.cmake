@@ -16,7 +16,7 @@ spilo_component(net
 # Kubernetes reads a kubeconfig, and the keys of members.
 spilo_component(for_kubernetes
   FILES config/yaml_mistake.cpp config/yaml_parse.cpp config/yaml_scalar.cpp model/cluster_view.cpp model/codec.cpp model/codec_messages.cpp
-        model/sync_names.cpp model/tags.cpp model/wal_padding.cpp os/read_file.cpp os/spawn.cpp
+        model/slot_name.cpp model/sync_names.cpp model/tags.cpp model/wal_padding.cpp os/read_file.cpp os/spawn.cpp
   PUBLIC spilo_net PRIVATE yaml-cpp)
 spilo_component(front FILES ${front_files} PUBLIC spilo_stores)
 spilo_component(election FILES front/leader_election.cpp PRIVATE spilo_front)
