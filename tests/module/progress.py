@@ -19,7 +19,8 @@ from protocol_client import query
 def hung_wal() -> Iterator[None]:
     """A lease on the next segment lets each process wait that opens it for writing."""
     primary = answers.primary
-    name = primary.own.ask("SELECT pg_walfile_name(pg_current_wal_lsn() + 16777216)")
+    position = int(primary.own.ask("SELECT pg_current_wal_lsn() - '0/0'")) + (1 << 24)
+    name = primary.own.ask(f"SELECT pg_walfile_name('0/{position:X}')")
     path = primary.data / "pg_wal" / name
     path.write_bytes(bytes(1 << 24))
     os.chown(path, primary.data.stat().st_uid, primary.data.stat().st_gid)
