@@ -231,5 +231,13 @@ foreach(phase check stop convert link start finish)
   major_upgrade(upgrade_killed_in_${phase} etcd "FROM=15;PHASES=${phase}" upgrade_killed)
 endforeach()
 
-# Repetitions: version 18 has the same consumers, and further scenarios upgrade a cluster on SQLite.
-spilo_soak(integration_consumers_on_17 integration_upgrade_sqlite)
+# Repetitions: version 18 has the same consumers, and upgrade_hazards also begins with an asynchronous cluster of version 17.
+spilo_soak(integration_consumers_on_17 integration_upgrade_from_17_etcd integration_upgrade_asynchronous_etcd)
+spilo_soak(integration_upgrade_from_13_etcd)  # backup_upgrade begins with version 14
+foreach(store sqlite zookeeper consul kubernetes)
+  spilo_soak(integration_upgrade_${store})
+endforeach()
+# --long kills the agents in the two phases that change the data.
+foreach(phase check stop start finish)
+  spilo_soak(integration_upgrade_killed_in_${phase}_etcd)
+endforeach()

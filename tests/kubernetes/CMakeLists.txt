@@ -14,7 +14,8 @@ with_kubernetes(store_long 200 "" $<TARGET_FILE:kubernetes_tests> --test-case=*l
 set(scenario ${CMAKE_CURRENT_SOURCE_DIR}/../integration/scenario.sh $<TARGET_FILE_DIR:spilod> kubernetes)
 with_kubernetes(cluster 80 "" ${scenario} traffic_follows lock_object_deleted)
 with_kubernetes(cluster_endpoints 150 "USE_ENDPOINTS=1" ${scenario} slow_login traffic_follows lock_object_deleted api_server_killed agent_frozen synchronous)
-spilo_long(kubernetes_store_long kubernetes_cluster_endpoints)
+spilo_long(kubernetes_cluster_endpoints)
+spilo_soak(kubernetes_store_long)
 # Patroni raises a ttl below 20 s to 20 s. Its nodes need a newer Patroni than Debian 12 has, because the scenarios ask whether they stream.
 set(configmaps "TTL=20")
 set(endpoints "TTL=20;USE_ENDPOINTS=1")

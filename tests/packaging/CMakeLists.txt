@@ -11,8 +11,10 @@ if(NOT SPILO_SANITIZE)
   set_tests_properties(packaging_fetch_from_git PROPERTIES TIMEOUT 1800 COST 300)
   # Each of these compiles the library again.
   spilo_long(packaging_election_only packaging_election_only_files packaging_election_only_stores packaging_fetch_content
-    packaging_shared packaging_plain)
-  spilo_soak(packaging_fetch_from_git)
+    packaging_shared)
+  set_tests_properties(packaging_election_only packaging_election_only_files packaging_election_only_stores packaging_fetch_content
+    packaging_shared PROPERTIES COST 250)
+  spilo_soak(packaging_fetch_from_git packaging_plain)
   if(SPILO_BUILD_PROGRAMS)
     foreach(test IN ITEMS packaging_debian packaging_debian_library)
       add_test(NAME ${test} COMMAND
@@ -26,7 +28,8 @@ if(NOT SPILO_SANITIZE)
     add_test(NAME packaging_release COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/release_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
     set_tests_properties(packaging_release PROPERTIES LABELS Packaging TIMEOUT 1800 SKIP_RETURN_CODE 77 FIXTURES_REQUIRED appliance RESOURCE_LOCK computing
                          COST 200)
-    spilo_long(packaging_debian_library packaging_release)
+    spilo_long(packaging_release)
+    spilo_soak(packaging_debian_library)
   endif()
   if(SPILO_BUILD_PROGRAMS AND SPILO_PORTABLE)
     function(spilo_portable_test name script)
@@ -39,7 +42,8 @@ if(NOT SPILO_SANITIZE)
     spilo_portable_test(debian_12 clean_root_test.sh bookworm)
     spilo_portable_test(debian_13 clean_root_test.sh trixie)
     set_tests_properties(packaging_el9 packaging_rpm packaging_debian_12 packaging_debian_13 PROPERTIES COST 100)
-    spilo_long(packaging_el9 packaging_rpm packaging_debian_12 packaging_debian_13)
+    spilo_long(packaging_el9 packaging_rpm packaging_debian_13)
+    spilo_soak(packaging_debian_12)
   endif()
   set_tests_properties(packaging_install PROPERTIES FIXTURES_SETUP packaging_prefix)
   set_tests_properties(packaging_components packaging_find_package packaging_pkg_config packaging_front packaging_third_party_store

@@ -60,12 +60,13 @@ spilo_router_story(recipes drivers=5 migration recipes)
 # PostgreSQL's own tests. The second story has a switchover in each ninth test.
 spilo_router_story(postgres postgres_regress postgres_isolation)
 spilo_router_story(postgres_moved postgres_regress_moved=9 postgres_isolation_moved=9)
-spilo_long(router_postgres router_postgres_moved)
+spilo_long(router_postgres_moved)
+spilo_soak(router_postgres)
 
 add_test(NAME router_demo COMMAND ${CMAKE_SOURCE_DIR}/examples/router/demo.sh --build ${CMAKE_BINARY_DIR})
 set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900 COST 60)
 spilo_long(router_upgrade_kept router_sessions_long
-  router_newest_long router_planned router_faults router_upgrade router_recipes router_demo
+  router_planned router_faults router_upgrade router_recipes router_demo
   router_crashes_long router_random_crashes router_replays router_fresh)
-spilo_soak(router_planned_repeated router_newest_repeated router_sessions_repeated router_random_crashes_repeated router_failback_long
+spilo_soak(router_planned_repeated router_newest_long router_newest_repeated router_sessions_repeated router_random_crashes_repeated router_failback_long
   router_session_costs router_throughput router_replays_repeated router_fresh_histories)

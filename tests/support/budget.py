@@ -14,7 +14,7 @@ from results import read_durations
 SLOTS = 4  # run.sh runs so many tests at a time on two cores
 WITHOUT_COST = 10  # seconds of a test that has neither a record nor a COST
 STAGES = ("stage build", "stage sanitizers")
-FULL_MINUTES = 50  # of --full with its builds, from a clean clone: see ../README.md
+FULL_MINUTES = 61  # of --full with its builds, from a clean clone: see ../README.md
 
 
 @dataclass

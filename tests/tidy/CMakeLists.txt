@@ -14,5 +14,5 @@ set_tests_properties(headers PROPERTIES LABELS unit TIMEOUT 600 RESOURCE_LOCK co
 if(SPILO_PRECOMPILE AND CMAKE_EXPORT_COMPILE_COMMANDS)
   add_test(NAME each_source COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/each_source.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
   set_tests_properties(each_source PROPERTIES TIMEOUT 3600 COST 300)
-  spilo_long(each_source)
+  spilo_soak(each_source)
 endif()

@@ -6,10 +6,12 @@ this one then fails. To save time, this check precompiles the external headers t
 include of one of these headers. It also precompiles our own headers for groups of files, but only those that each file of a group includes.
 """
 import functools
+import os
 import re
 import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from build_options import options
@@ -77,7 +79,7 @@ left = [
     for path in sorted((source / folder).rglob("*.cpp"))
 ]
 count, passed = len(left), 0
-with tempfile.TemporaryDirectory() as work:
+with tempfile.TemporaryDirectory() as work, ThreadPoolExecutor(os.cpu_count()) as pool:
     external, shared, listing = (
         Path(work, "external.pch"),
         Path(work, "shared.pch"),
@@ -90,7 +92,7 @@ with tempfile.TemporaryDirectory() as work:
             "".join(f'#include "{header}"\n' for header in sorted(shared_headers(chosen)))
         )
         precompile(listing, shared, "-include-pch", external)
-        passed += sum(compiles(path, shared) for path in chosen)
+        passed += sum(pool.map(functools.partial(compiles, precompiled=shared), chosen))
         left = [path for path in left if path not in chosen]
 print(f"each source: {passed} of {count} files compile by themselves")
 sys.exit(passed != count)
