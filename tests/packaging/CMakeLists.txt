@@ -10,10 +10,10 @@ if(NOT SPILO_SANITIZE)
   endforeach()
   set_tests_properties(packaging_fetch_from_git PROPERTIES TIMEOUT 1800 COST 300)
   # Each of these compiles the library again.
-  spilo_long(packaging_election_only packaging_election_only_files packaging_election_only_stores packaging_fetch_content
-    packaging_shared)
-  set_tests_properties(packaging_election_only packaging_election_only_files packaging_election_only_stores packaging_fetch_content
-    packaging_shared PROPERTIES COST 250)
+  set(rebuilds election_only election_only_files election_only_stores fetch_content shared)
+  list(TRANSFORM rebuilds PREPEND packaging_)
+  set_tests_properties(${rebuilds} PROPERTIES COST 250)
+  spilo_long(${rebuilds})
   spilo_soak(packaging_fetch_from_git packaging_plain)
   if(SPILO_BUILD_PROGRAMS)
     foreach(test IN ITEMS packaging_debian packaging_debian_library)

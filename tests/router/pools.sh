@@ -74,7 +74,6 @@ step_slow_logins() {
   done
 }
 
-has_reloaded() { [ "$(grep -c 'reloaded the settings' "$WORK/router$1.log")" -ge "$2" ]; }
 starve() { # starve PROCESS: lets it run only for moments, as on a busy machine
   helper starve python3 -c 'import os, signal, sys, time
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
@@ -85,17 +84,13 @@ while not signal.sigtimedwait([signal.SIGTERM], 0.001):
 }
 # Each transaction needs a login, so some logins begin just before a reload.
 step_reloads() {
-  local round before clients
-  before=$(grep -c 'reloaded the settings' "$WORK/router1.log")
-  echo '  pgbouncer: {server_lifetime: 0}' >>"$WORK/n1.yml"
+  local clients
+  reload_router 's/^  max_lag:/  pgbouncer: {server_lifetime: 0}\n&/'
   bench reloaded 1 6432 4 '\set think random(1, 200)' 'SELECT 1' '\sleep :think ms'
   clients=$HELPER
   starve "$(pgrep -f "$WORK/router1/write/pgbouncer.ini")"
-  for ((round = 1; round <= COUNT; ++round)); do
-    [ "$round" != "$COUNT" ] || sed -i '$d' "$WORK/n1.yml"
-    kill -HUP "${ROUTER[1]}"
-    soon has_reloaded 1 $((before + round))
-  done
+  repeat reload_router ''
+  reload_router '/server_lifetime/d'
   kill "$HELPER"
   soon gone "$HELPER"
   end_bench reloaded "$clients"
