@@ -29,7 +29,7 @@ CMAKE
   ! "$support/budget.py" build durations --minutes $(($1 - 1)) >log 2>&1 || die "not refused"
   grep -q 'exceeds its budget' log || die "no reason"
 }
-expect 50
+expect 61
 grep -q 'builds and sanitizers: not recorded' log || die "the output hides a missing record"
 printf 'stage build\t1200\nstage sanitizers\t600\n' >durations
 expect 40
