@@ -86,10 +86,12 @@ TEST_CASE("a data directory that an agent can't read does not count as empty") {
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
   REQUIRE(node.observe().accepts_writes());
   NodeView view;
-  {
+  // Work in the background can close a descriptor, and the agent then reads the directory.
+  const auto deadline = std::chrono::steady_clock::now() + 30s;
+  do {
     const NoFreeDescriptor shortage;
     view = node.observe();
-  }
+  } while (view.data_dir == DataDir::initialized && std::chrono::steady_clock::now() < deadline);
   INFO(view.problem);
   CHECK(view.data_dir == DataDir::unusable);
   CHECK(view.alive());
