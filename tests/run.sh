@@ -169,6 +169,10 @@ fi
 
 stage "tests: $count in the default build"
 run_tests build -j $((jobs + 2)) "${selected[@]}"
+if [ "$level" = long ]; then
+  stage "tests: further stores, versions, faults and seeds"
+  run_tests build -j $((jobs + 2)) -L '^long$' -LE '^soak$'
+fi
 
 if [ "$quick" = 0 ]; then
   stage "build: clang with AddressSanitizer and UBSan; clang-tidy; with --long also ThreadSanitizer"
@@ -190,10 +194,6 @@ if [ "$quick" = 0 ]; then
     run_tests build-tsan -j "$jobs" -L threaded
   fi
   [[ $from_scratch = 0 || $level != long ]] || journal_stage sanitizers $((SECONDS - began))
-fi
-if [ "$level" = long ]; then
-  stage "tests: further stores, versions, faults and seeds"
-  run_tests build -j $((jobs + 2)) -L '^long$' -LE '^soak$'
 fi
 
 # The test `budget` reads tests/durations.tsv, and the budget is for two cores.
