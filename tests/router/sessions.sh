@@ -212,10 +212,15 @@ send_reads_to_leader() {
 send_reads_to_replicas() { edit_nodes 1d && soon avoids 1 "$LEADER"; }
 step_lagging_reads() { check_sessions lagging_reads; }
 
+# The router may hold for only a tenth of a second, so its phase alone can't show each outage.
+count_holds() { grep -cF 'no primary answers' "$WORK/router1.log" || :; }
+has_noticed() { not in_phase 1 serving || [ "$(count_holds)" -gt "$1" ]; }
 strike_leader() {
+  local holds
+  holds=$(count_holds)
   STRUCK=$LEADER
   "$1" "$LEADER"
-  soon not in_phase 1 serving
+  soon has_noticed "$holds"
 }
 revive_leader() { await_successor "$STRUCK" && revive "$STRUCK"; }
 step_session_crash() { check_sessions crash; }
