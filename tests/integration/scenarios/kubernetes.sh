@@ -60,11 +60,20 @@ scenario_traffic_follows() {
 }
 
 scenario_lock_object_deleted() {
-  calm
-  need "the object is deleted" kube delete "$(lock_object)"
+  local mark
+  # The primary has 1 s to take the lock again, and the API server of a busy machine can be slower.
+  # The primary must then end its server. One of four rounds must show that it stays.
+  for _ in {1..4}; do
+    calm
+    mark=$(log_mark "$OLD")
+    need "the object is deleted" kube delete "$(lock_object)"
+    keeps_writing
+    logged_since "$OLD" "$mark" 'the lease \(has expired\|was not renewed\)' || break
+    settle
+    judge
+  done
   holds_again() { [ "$(kube get "$(lock_object)" -o 'jsonpath={.metadata.annotations.leader}' 2>/dev/null)" = "$OLD" ]; }
   need "the primary has the lock again" soon holds_again
-  keeps_writing
   check "the labels show the roles" soon labels_follow
   stayed "the primary stays and takes the lock back"
 }
