@@ -106,9 +106,9 @@ def survey(count: int) -> None:
     do("create_session_objects")
     moved = [(prepared(steps), ask, answer) for steps, ask, answer in MOVED]
     closed = [prepared(steps, 2, application_name="stuck") for steps, _ in CLOSED]
-    holds = do("count_holds")
+    holds = do("count_phases holding")
     said = do("says_before_switchover")
-    expect(do("count_holds"), holds, "the survey holds no client")
+    expect(do("count_phases holding"), holds, "the survey holds no client")
     expect((said.count("may close"), said.count('"stuck"')), (len(closed),) * 2, said)
     expect(do("unknown_libraries"), "dict_snowball")
     for client, request, answer in moved:

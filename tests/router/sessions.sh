@@ -61,7 +61,7 @@ says_before_switchover() { # declines the last question
 }
 step_session_warnings() { check_sessions warnings; }
 
-count_holds() { ask 1 /metrics && grep 'phases_total.*holding' <<<"$HTTP_BODY"; }
+count_phases() { ask 1 /metrics && grep "phases_total.*${1:-}" <<<"$HTTP_BODY"; } # [PHASE]
 last_change() {
   sql "$LEADER" "SELECT state_change FROM pg_stat_activity WHERE application_name = '$1'"
 }
@@ -212,15 +212,13 @@ send_reads_to_leader() {
 send_reads_to_replicas() { edit_nodes 1d && soon avoids 1 "$LEADER"; }
 step_lagging_reads() { check_sessions lagging_reads; }
 
-# The router may hold for only a tenth of a second, so its phase alone can't show each outage.
-count_holds() { grep -cF 'no primary answers' "$WORK/router1.log" || :; }
-has_noticed() { not in_phase 1 serving || [ "$(count_holds)" -gt "$1" ]; }
+# The router may wait for only a tenth of a second, so look at its counters, and not at its phase.
 strike_leader() {
-  local holds
-  holds=$(count_holds)
+  local phases
+  phases=$(count_phases)
   STRUCK=$LEADER
   "$1" "$LEADER"
-  soon has_noticed "$holds"
+  soon not is "$phases" count_phases
 }
 revive_leader() { await_successor "$STRUCK" && revive "$STRUCK"; }
 step_session_crash() { check_sessions crash; }
