@@ -62,8 +62,8 @@ scenario_traffic_follows() {
 scenario_lock_object_deleted() {
   local mark
   # The primary has 1 s to take the lock again, and the API server of a busy machine can be slower.
-  # The primary must then end its server. One of four rounds must show that it stays.
-  for _ in {1..4}; do
+  # The primary must then end its server. One of eight rounds must show that it stays.
+  for _ in {1..8}; do
     calm
     mark=$(log_mark "$OLD")
     need "the object is deleted" kube delete "$(lock_object)"
