@@ -87,11 +87,12 @@ TEST_CASE("a data directory that an agent can't read does not count as empty") {
   REQUIRE(node.observe().accepts_writes());
   NodeView view;
   // Work in the background can close a descriptor, and the agent then reads the directory.
-  const auto deadline = std::chrono::steady_clock::now() + 30s;
-  do {
+  const auto meets_shortage = [&] {
     const NoFreeDescriptor shortage;
     view = node.observe();
-  } while (view.data_dir == DataDir::initialized && std::chrono::steady_clock::now() < deadline);
+    return view.data_dir != DataDir::initialized;
+  };
+  CHECK(wait_until(meets_shortage, 30s));
   INFO(view.problem);
   CHECK(view.data_dir == DataDir::unusable);
   CHECK(view.alive());
