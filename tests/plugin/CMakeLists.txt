@@ -26,6 +26,8 @@ if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
   plugin_test(outage "" ${scenario} pgstore check_store agent_frozen store_away_a_minute)
   plugin_test(seven_members "TTL=3;RETRY_TIMEOUT=1" ${scenario} pgstore seven_members)
   plugin_test(seven_members_repeated "TTL=3;RETRY_TIMEOUT=1;DURATION=600" ${scenario} pgstore seven_members)
+  # With a ttl of 3 s, seven members need a store that answers quickly: see reference/stores.md in the manual.
+  set_tests_properties(plugin_seven_members plugin_seven_members_repeated PROPERTIES RUN_SERIAL TRUE)
   plugin_test(switchover_time "" ${CMAKE_CURRENT_SOURCE_DIR}/switchover_time.sh ${bin})
   spilo_long(plugin_outage plugin_seven_members)
   spilo_soak(plugin_seven_members_repeated plugin_switchover_time)
