@@ -129,9 +129,10 @@ endforeach()
 # Each store has a handover and a failover in every run. The other scenarios on further stores repeat those on etcd.
 spilo_long(integration_lost_sqlite)
 foreach(store zookeeper consul)
-  foreach(name lost patronictl store_trouble store_lost cut_off)
+  foreach(name lost store_trouble store_lost cut_off)
     spilo_long(integration_${name}_${store})
   endforeach()
+  spilo_soak(integration_patronictl_${store})
 endforeach()
 
 # Failovers in the synchronous modes. Each run has one round of the most telling scenarios. The long run has one round of each

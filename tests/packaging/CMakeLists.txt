@@ -15,6 +15,7 @@ if(NOT SPILO_SANITIZE)
   set_tests_properties(${rebuilds} PROPERTIES COST 250)
   spilo_long(${rebuilds})
   spilo_soak(packaging_fetch_from_git packaging_plain)
+  spilo_soak(packaging_election_only_stores)  # repeats packaging_election_only with the other stores
   if(SPILO_BUILD_PROGRAMS)
     foreach(test IN ITEMS packaging_debian packaging_debian_library)
       add_test(NAME ${test} COMMAND

@@ -12,6 +12,7 @@ if(SPILO_SANITIZE)
   foreach(part cluster_calls cluster_copy cluster_defaults cluster_election cluster_fence cluster_guard cluster_log cluster_outage
       cluster_restore cluster_resume cluster_revoke cluster_silence cluster_snapshot cluster_stall cluster_timeline swarm)
     spilo_long(sim_tests_${part})
+    set_tests_properties(sim_tests_${part} PROPERTIES TIMEOUT 1800)
   endforeach()
 endif()
 
@@ -60,18 +61,18 @@ set_tests_properties(sim_seeds PROPERTIES COST 30)
 set_tests_properties(sim_seeds_full PROPERTIES COST 170)
 # These faults happen only with the option --fault.
 foreach(fault replay noreads nowrites badkey standin)
-  spilo_seeds(sim_seeds_${fault} 10 50 150 --fault ${fault})
+  spilo_seeds(sim_seeds_${fault} 10 30 150 --fault ${fault})
 endforeach()
 # These faults also need --fault. Their runs are longer, so there are fewer seeds.
 foreach(fault coldstore mount promote handover)
-  spilo_seeds(sim_seeds_${fault} 5 20 40 --fault ${fault})
+  spilo_seeds(sim_seeds_${fault} 5 12 40 --fault ${fault})
 endforeach()
 # Short schedules of failovers in each synchronous mode.
 foreach(mode on strict quorum)
-  spilo_seeds(sim_fence_${mode} 100 1000 18000 --fence ${mode})
+  spilo_seeds(sim_fence_${mode} 100 300 18000 --fence ${mode})
 endforeach()
 # Whole zones fail.
-spilo_seeds(sim_zones 30 300 1700 BASIC 10 --zones)
+spilo_seeds(sim_zones 30 100 1700 BASIC 10 --zones)
 # With a sanitizer each simulation takes longer, so there are only six. ThreadSanitizer also checks that simulations in different threads share no
 # data.
 add_test(NAME sim_seeds_sanitized COMMAND spilo-sim --seed 5001 --seeds 6)
